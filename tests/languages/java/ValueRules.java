@@ -106,6 +106,69 @@ public class ValueRules {
         public String getAmount() { return cents + " cents"; }
     }
 
+    static class Order {
+        private List<Line> lines = new ArrayList<>();
+
+        public List<Line> getLines() { return lines; }
+        public void setLines(List<Line> given) { (lines = given).forEach(it -> it.order = this); }
+    }
+
+    static class Line extends Base { private Order order; }
+    static class Draft { public List<Note> notes = new ArrayList<>(); }
+    static class Note extends Base { private Draft draft; }
+
+    static class Cached extends Base {
+        private String upper;
+
+        String upper() { return upper == null ? upper = name.toUpperCase() : upper; }
+    }
+
+    static class Renamed {
+        private List<String> paid = new ArrayList<>();
+        private final transient List<String> seen = new ArrayList<>();
+
+        public void setPaid(List<String> given) { paid = given; }
+        public List<String> getItems() { return paid; }
+        public List<String> getTags() { return seen; }
+    }
+
+    record Viewed(Collection<String> roles) {
+        public Collection<String> roles() { return Collections.unmodifiableCollection(roles); }
+    }
+
+    record Redacted(Map<String, String> headers) {
+        public Map<String, String> headers() { return Map.of("token", "*"); }
+    }
+
+    static class Open extends Base {
+        private final Map<String, Object> rest = new HashMap<>();
+
+        @JsonAnyGetter Map<String, Object> rest() { return rest; }
+    }
+
+    static class Extensible extends Open {
+        @JsonAnySetter void put(String name, Object value) { rest().put(name, value); }
+    }
+
+    record Price(@JsonValue long cents, String currency) {
+        @JsonCreator static Price of(long cents) { return new Price(cents, "EUR"); }
+    }
+
+    record Address(String host, int port) {
+        @JsonCreator static Address of(String host) { return new Address(host, 80); }
+        @Override public String toString() { return host; }
+    }
+
+    @JsonInclude(JsonInclude.Include.NON_EMPTY)
+    record Sparse(String text, List<String> list,
+        @JsonInclude(content = JsonInclude.Include.NON_NULL) Map<String, String> map) {}
+
+    static class Unset {
+        public JsonNode tree;
+        public OptionalInt count;
+        @JsonUnwrapped public Base base;
+    }
+
     static final OffsetDateTime DATE = OffsetDateTime.parse("2030-01-02T03:04:05.12+02:00");
     static Quorate client;
 
@@ -278,6 +341,18 @@ public class ValueRules {
         refuses(defaults, type(Defaults.class), "value.roles");
         refuses(List.of(new java.io.File("a")), any, "relative");
         refuses(java.util.regex.Pattern.compile("a", 2), any, "flags");
+        refuses(new SimpleTimeZone(3_600_000, "Own"), any, "TimeZone");
+        refuses(java.util.concurrent.CompletableFuture.completedFuture(1), any, "CompletableFuture");
+        refuses(com.google.common.collect.ImmutableMultimap.of("a", 1), any, "Multimap would be lost");
+        refuses(new Redacted(Map.of("token", "secret")), any, "value.headers");
+        refuses(new Price(5, "USD"), any, "value.currency");
+        refuses(Map.of(new Address("a", 443), 1), any, "a key of the class Address");
+        var open = new Open();
+        open.rest.put("more", 1);
+        refuses(open, any, "value.rest");
+        var note = new Note();
+        (note.draft = new Draft()).notes.add(note);
+        refuses(note.draft, any, "value.notes[0].draft");
         var tags = new Tags();
         tags.owner = "ann";
         refuses(tags, type(Tags.class), "value.owner");
@@ -311,6 +386,27 @@ public class ValueRules {
         var aliased = new Aliased();
         aliased.paid.add("x");
         assert back(aliased, type(Aliased.class)).paid.equals(List.of("x"));
+        var renamed = new Renamed();
+        renamed.paid.add("x");
+        renamed.seen.add("y");
+        renamed = back(renamed, type(Renamed.class));
+        assert renamed.paid.equals(List.of("x")) && renamed.seen.equals(List.of("y"));
+        var order = new Order();
+        order.setLines(List.of(new Line(), new Line()));
+        order = back(order, type(Order.class));
+        assert order.lines.get(1).order == order;
+        var cached = new Cached();
+        assert cached.upper().equals(back(cached, type(Cached.class)).upper());
+        var open = new Extensible();
+        open.put("more", new LinkedHashSet<>(List.of("b", "a")));
+        assert back(open, type(Extensible.class)).rest().equals(Map.of("more", List.of("a", "b")));
+        assert back(new Viewed(new LinkedHashSet<>(List.of("b", "a"))), type(Viewed.class)).roles.size() == 2;
+        keeps(new Price(5, "EUR"));
+        keeps(Map.of(new Address("a", 80), 1), new TypeReference<Map<Address, Integer>>() {});
+        var sparse = new Sparse("", List.of(), new HashMap<>(Map.of("a", "b")));
+        sparse.map.put("none", null);
+        assert back(sparse, type(Sparse.class)).equals(new Sparse(null, null, Map.of("a", "b")));
+        assert back(new Unset(), type(Unset.class)).tree.isNull();
         var friend = new Friend();
         friend.friends.addAll(List.of(friend, new Friend()));
         var back = back(friend, type(Friend.class));
@@ -328,10 +424,12 @@ public class ValueRules {
             .disable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .setVisibility(PropertyAccessor.FIELD, JsonAutoDetect.Visibility.ANY)
             .registerModule(new SimpleModule().addSerializer(Long.class, ToStringSerializer.instance)
+                .addSerializer(java.io.File.class, ToStringSerializer.instance)
                 .addSerializer(BigInteger.class, ToStringSerializer.instance))
             .coercionConfigFor(LogicalType.Boolean)
             .setCoercion(CoercionInputShape.Integer, CoercionAction.TryConvert), () -> {
                 keeps(Color.GREEN, 5L, Duration.ofMillis(-5), BigInteger.TEN, BigInteger.TEN.pow(30));
+                keeps(new java.io.File("a"));
                 reads(1, true);
                 reads(Collections.singletonMap("x", null), new Point(0, 0));
                 assert read(new Closed(), type(Object.class)).equals(Map.of("pin", 7L));

@@ -1,7 +1,6 @@
 package quorate;
 
 import com.fasterxml.jackson.annotation.JacksonInject;
-import com.fasterxml.jackson.annotation.JsonAnyGetter;
 import com.fasterxml.jackson.annotation.JsonBackReference;
 import com.fasterxml.jackson.annotation.JsonFilter;
 import com.fasterxml.jackson.annotation.JsonFormat;
@@ -13,6 +12,7 @@ import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonIncludeProperties;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonMappingException;
@@ -24,18 +24,24 @@ import com.fasterxml.jackson.databind.deser.impl.SetterlessProperty;
 import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
 import com.fasterxml.jackson.databind.ser.impl.UnknownSerializer;
 import com.fasterxml.jackson.databind.ser.std.BeanSerializerBase;
+import com.fasterxml.jackson.databind.ser.std.JsonValueSerializer;
 import com.fasterxml.jackson.databind.ser.std.ReferenceTypeSerializer;
 import com.fasterxml.jackson.databind.type.TypeFactory;
 import java.io.File;
 import java.io.IOException;
 import java.lang.annotation.Annotation;
+import java.lang.ref.Reference;
+import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
 import java.nio.file.Path;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
@@ -46,7 +52,9 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.TimeZone;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -60,7 +68,7 @@ final class Losses {
     private static final int LEVELS_COMPARED = 4;
     /** With one of these, the program has decided whether a field is stored. */
     private static final List<Class<? extends Annotation>> DECIDED = List.of(JsonIgnore.class,
-        JsonProperty.class, JsonBackReference.class, JacksonInject.class, JsonAnyGetter.class);
+        JsonProperty.class, JsonBackReference.class, JacksonInject.class);
     /** With one of these, it has decided what is stored of the field's value. */
     private static final List<Class<? extends Annotation>> SHAPED = List.of(JsonSerialize.class,
         JsonIgnoreProperties.class, JsonIncludeProperties.class, JsonIdentityReference.class,
@@ -103,18 +111,21 @@ final class Losses {
 
     private final class Visit {
         private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>(4));
+        private final Deque<Object> above = new ArrayDeque<>();
+        private final Set<Field> backLinks = new HashSet<>();
         private boolean hasReferences;
-        private int depth;
 
         void value(Object value, JavaType declared) throws IOException {
             var shape = shape(value.getClass(), declared);
             checkScalar(value);
-            if (!shape.isBean && !shape.isContainer || !seen.isEmpty() && seen.contains(value)) return;
+            boolean isLeaf = !shape.isBean && !shape.isContainer && shape.hidden.isEmpty();
+            if (isLeaf || !seen.isEmpty() && seen.contains(value)) return;
+            above.push(value);
             // Jackson decides about cycles. Remembering only deep objects keeps the usual value fast.
-            if (++depth > Values.DEPTH_MAX || shape.hasObjectId) seen.add(value);
+            if (above.size() > Values.DEPTH_MAX || shape.hasObjectId) seen.add(value);
             hasReferences |= shape.hasObjectId;
             if (shape.isBean) checkClass(value, shape, declared);
-            if (shape.isBean || declared.hasRawClass(value.getClass())) checkFields(value, shape);
+            if (!shape.isContainer || declared.hasRawClass(value.getClass())) checkFields(value, shape, this);
             for (var getter : shape.getters) {
                 Object part;
                 try {
@@ -125,7 +136,17 @@ final class Losses {
                 part(part, getter.type, getter.name);
             }
             if (shape.isContainer) members(value, Objects.requireNonNullElse(declared.getContentType(), ANY));
-            depth--;
+            above.pop();
+        }
+
+        /** Whether the field leads back to an object around it, whose setter or constructor fills it in. */
+        boolean isBackLink(Field field, Object content) {
+            if (above.stream().skip(1).noneMatch(it -> it == content)) return false;
+            if (backLinks.contains(field)) return true;
+            var back = readBack(content, mapper.constructType(content.getClass()));
+            return (back == null || reached(back, LEVELS_COMPARED)
+                .anyMatch(it -> field.getDeclaringClass().isInstance(it) && get(field, it) == back))
+                && backLinks.add(field);
         }
 
         private void members(Object value, JavaType type) throws IOException {
@@ -157,9 +178,23 @@ final class Losses {
         }
     }
 
-    private static void checkScalar(Object value) throws IOException {
+    private static Stream<Object> reached(Object from, int levels) {
+        if (isPlain(from) || levels == 0) return Stream.ofNullable(from);
+        Stream<?> parts = from instanceof Collection<?> all ? all.stream()
+            : from instanceof Map<?, ?> map ? map.values().stream()
+            : fields(from.getClass()).stream().map(it -> get(it, from));
+        return Stream.concat(Stream.of(from), parts.flatMap(it -> reached(it, levels - 1)));
+    }
+
+    private void checkScalar(Object value) throws IOException {
         if (value instanceof File it && !it.isAbsolute() || value instanceof Path at && !at.isAbsolute()) {
+            // The program may have added a serializer that keeps it.
+            var type = mapper.constructType(value instanceof File ? File.class : Path.class);
+            if (value.equals(readBack(value, type))) return;
             throw lost(null, "a relative path would come back as an absolute one. Store it as a String");
+        }
+        if (value instanceof TimeZone it && !it.hasSameRules(TimeZone.getTimeZone(it.getID()))) {
+            throw lost(null, "only the id of a TimeZone is stored, without its own rules. Use a ZoneId");
         }
         if (value instanceof Pattern it && it.flags() != Pattern.compile(it.pattern()).flags()) {
             throw lost(null, "the flags of a Pattern would be lost. Write them into its text, as in (?i)");
@@ -168,12 +203,15 @@ final class Losses {
 
     /** Jackson takes {@code toString} for a key of a class that it does not know. */
     private void checkKey(Object key) throws IOException {
-        if (isPlain(key) || !shape(key.getClass(), ANY).isBean) return;
+        if (isPlain(key) || !key.getClass().isArray() && !shape(key.getClass(), ANY).isBean) return;
         String text = key.toString(), name = key.getClass().getSimpleName();
-        if (!text.startsWith(name + "[") && !text.startsWith(key.getClass().getName() + "@")) return;
         var map = Map.of(key, 0);
+        if (!Arrays.equals(bytes(map), bytes(Map.of(text, 0)))) return;
         var type = mapper.getTypeFactory().constructMapType(Map.class, key.getClass(), Integer.class);
-        if (!Arrays.equals(bytes(map), bytes(Map.of(text, 0))) || map.equals(readBack(map, type))) return;
+        boolean isKept = readBack(map, type) instanceof Map<?, ?> back
+            ? isSame(key, back.keySet().iterator().next(), LEVELS_COMPARED)
+            : !text.startsWith(name + "[") && !text.startsWith(key.getClass().getName() + "@");
+        if (isKept) return;
         throw lost(null, "a key of the class " + name + " has no form as a text. Give the class "
             + "@JsonValue and @JsonCreator, or store a list of pairs");
     }
@@ -191,47 +229,58 @@ final class Losses {
             + ". Declare the subclass, or use @JsonTypeInfo");
     }
 
-    private void checkFields(Object value, Shape shape) throws IOException {
+    private void checkFields(Object value, Shape shape, Visit visit) throws IOException {
         var type = value.getClass();
-        if (shape.isBean && isOfJava(type)) {
+        if (shape.isBean && (isOfJava(type) || type.isSynthetic())) {
             // The JDK shows no fields. A BitSet, for one, would be stored as {"empty": false}.
             // A line of a stack trace only comes back with "" for null.
             boolean compares = hasEquals(type) && type != StackTraceElement.class;
             var back = compares ? readBack(value, shape.type) : null;
-            if (back == null || back.equals(value)) return;
+            boolean isHandle = value instanceof Future || value instanceof Reference || type.isSynthetic();
+            if (!isHandle && (back == null || back.equals(value))) return;
             throw lost(null, "the contents of a " + type.getName() + " would be lost. Store another type, or "
                 + "add a serializer with Builder.jackson");
         }
         if (shape.hidden.isEmpty() && shape.compared.isEmpty()) return;
         var back = readBack(value, shape.type);
         if (type.isInstance(back)) checkGetters(value, back, shape);
+        // A class with @JsonValue has chosen its form. Only a copy that differs speaks against it.
+        if (!shape.isBean && !shape.isContainer && (back == null || value.equals(back))) return;
         for (var field : shape.hidden) {
             var content = get(field, value);
             boolean isKept = type.isInstance(back)
                 ? comesBack(content, field, back) : isEmpty(content) || isShown(content, value, shape);
-            if (isKept) continue;
+            if (isKept || visit.isBackLink(field, content)) continue;
             throw lost(field, "this field of " + type.getName() + " would be lost. " + (shape.isBean
-                ? "Give it a getter and a setter, or @JsonProperty; or" : "Keep it beside the collection, or")
+                ? "Give it a getter and a setter, or @JsonProperty; or" : "Store it beside the value, or")
                 + " mark it as transient");
         }
     }
 
-    private static void checkGetters(Object value, Object back, Shape shape) throws IOException {
+    private void checkGetters(Object value, Object back, Shape shape) throws IOException {
         for (var each : shape.compared.entrySet()) {
-            var content = get(each.getKey(), value);
-            if (isAlike(content, get(each.getKey(), back))) continue;
-            // A getter may give a default for an empty field. No caller can tell that from the field's value.
             var getter = each.getValue();
-            if (isEmpty(content) && isAlike(getter.getValue(value), getter.getValue(back))) continue;
+            Object content = get(each.getKey(), value), copy = get(each.getKey(), back);
+            var shown = getter.getValue(value);
+            boolean isMasked = (!isPlain(content) || content instanceof byte[])
+                && !isSame(content, shown, LEVELS_COMPARED) && !isSame(content, copy, LEVELS_COMPARED);
+            if (!isMasked && isAlike(content, copy)) continue;
+            // A getter may give a default for an empty field. No caller can tell that from the field's value.
+            if (isEmpty(content) && isAlike(shown, getter.getValue(back))) continue;
             throw lost(each.getKey(), "this field of " + value.getClass().getName() + " would come back "
                 + "changed, by its getter, its setter or @JsonInclude. Let these keep it, or mark it with "
                 + "@JsonProperty(access = READ_ONLY)");
         }
     }
 
-    /** Compares only what certainly must stay. Objects in a field get a visit of their own. */
-    private static boolean isAlike(Object one, Object other) {
-        if (one == null || other == null) return one == other || Optional.empty().equals(other);
+    /**
+     * Compares only what certainly must stay. Objects in a field get a visit of their own. An empty part and
+     * null are alike, since {@code @JsonInclude} asks for that, and Jackson reads null as an empty node.
+     */
+    private boolean isAlike(Object one, Object other) {
+        if (other == null) return isEmpty(one) || isSame(one, Optional.empty(), 0);
+        if (one == null || isHollow(one)) return isHollow(other) || isSame(other, Optional.empty(), 0);
+        if (one instanceof BigDecimal ours && other instanceof BigDecimal it) return ours.compareTo(it) == 0;
         if (one instanceof List<?> ours && other instanceof List<?> theirs && ours.size() == theirs.size()) {
             var each = theirs.iterator();
             return ours.stream().allMatch(it -> isAlike(it, each.next()));
@@ -239,7 +288,10 @@ final class Losses {
         if (one instanceof Collection<?> ours && other instanceof Collection<?> theirs) {
             return ours.size() == theirs.size();
         }
-        if (one instanceof Map<?, ?> ours && other instanceof Map<?, ?> it) return ours.size() == it.size();
+        if (one instanceof Map<?, ?> ours && other instanceof Map<?, ?> theirs) {
+            return theirs.size() <= ours.size()
+                && theirs.size() >= ours.values().stream().filter(it -> !isEmpty(it)).count();
+        }
         return !(isPlain(one) && one instanceof Comparable && one.getClass() == other.getClass())
             || one.equals(other);
     }
@@ -254,16 +306,30 @@ final class Losses {
 
     private boolean comesBack(Object content, Field field, Object back) {
         if (isSame(content, get(field, back), LEVELS_COMPARED)) return true;
+        // A set in an Object comes back as a list, which is not sorted again.
+        if (content instanceof Map && isSame(readBack(content, ANY), get(field, back), 0)) return true;
         // The field may be a cache, which these calls fill.
         back.hashCode();
         back.toString();
         bytes(back);
+        for (var method : field.getDeclaringClass().getDeclaredMethods()) {
+            boolean isAccessor = method.getName().equals(field.getName()) && method.getParameterCount() == 0;
+            if (!isAccessor || !isPlain(content) || !method.trySetAccessible()) continue;
+            try {
+                method.invoke(back);
+            } catch (ReflectiveOperationException noCache) {
+                return false;
+            }
+        }
         return isSame(content, get(field, back), LEVELS_COMPARED);
     }
 
     private boolean isSame(Object one, Object other, int levels) {
         if (Objects.deepEquals(one, other)) return true;
         if (one == null || other == null) return false;
+        if (one instanceof Set && other instanceof Collection<?> all && one.equals(new HashSet<>(all))) {
+            return true;
+        }
         byte[] ours = bytes(one);
         if (!Arrays.equals(ours, bytes(other))) return false;
         if (ours != null || levels == 0 || one.getClass() != other.getClass()) return true;
@@ -274,6 +340,12 @@ final class Losses {
     private static boolean isEmpty(Object content) {
         return content == null || content.getClass() == Object.class || content.equals(false)
             || content.equals('\0') || content instanceof Number number && number.doubleValue() == 0
+            || isHollow(content);
+    }
+
+    private static boolean isHollow(Object content) {
+        return content.equals("") || content instanceof Optional<?> it && it.isEmpty()
+            || content.getClass().isArray() && Array.getLength(content) == 0
             || content instanceof Collection<?> all && all.isEmpty()
             || content instanceof Map<?, ?> map && map.isEmpty();
     }
@@ -321,10 +393,15 @@ final class Losses {
 
     /** Those that hold contents. Compilers and proxies add fields with a $. */
     private static List<Field> fields(Class<?> type) {
+        return allFields(type).stream()
+            .filter(it -> !Modifier.isTransient(it.getModifiers()) && !it.getName().contains("$")).toList();
+    }
+
+    private static List<Field> allFields(Class<?> type) {
         return Stream.<Class<?>>iterate(type, it -> it != null && !isOfJava(it), Class::getSuperclass)
             .flatMap(it -> Stream.of(it.getDeclaredFields()))
-            .filter(it -> (it.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0)
-            .filter(it -> !it.isSynthetic() && !it.getName().contains("$") && it.trySetAccessible()).toList();
+            .filter(it -> !Modifier.isStatic(it.getModifiers()) && !it.isSynthetic() && it.trySetAccessible())
+            .toList();
     }
 
     private Shape shape(Class<?> type, JavaType declared) throws JsonMappingException {
@@ -341,15 +418,25 @@ final class Losses {
         Object writer = all.findValueSerializer(type);
         boolean isBean = writer instanceof BeanSerializerBase || writer instanceof UnknownSerializer;
         boolean isContainer = Sorting.writesMembers(writer) || writer instanceof ReferenceTypeSerializer;
-        var fields = isBean || isContainer ? fields(type.getRawClass()) : List.<Field>of();
+        var raw = type.getRawClass();
+        boolean hasFields = isBean || isContainer || writer instanceof JsonValueSerializer;
+        var fields = hasFields ? fields(raw) : List.<Field>of();
+        // Guava's multimaps keep all their contents in transient fields.
+        if (isBean && fields.isEmpty() && hasEquals(raw)) fields = allFields(raw);
         var getters = new ArrayList<Getter>();
         var written = new HashMap<String, AnnotatedMember>();
-        var decided = isBean ? decided(type) : Set.<String>of();
+        var decided = hasFields && !isContainer ? decided(type) : Set.<String>of();
         boolean hasObjectId = writer instanceof BeanSerializerBase bean && bean.usesObjectId();
         if (writer instanceof BeanSerializerBase bean) {
             var names = new HashSet<String>();
             bean.properties().forEachRemaining(it -> names.add(it.getName()));
             var description = mapper.getSerializationConfig().introspect(type);
+            var rest = description.findAnyGetter();
+            if (rest != null) {
+                rest.fixAccess(true);
+                written.put("", rest);
+                getters.add(new Getter(rest.getName(), rest, rest.getType()));
+            }
             for (var property : description.findProperties()) {
                 var member = property.getAccessor();
                 if (member == null) continue;
@@ -383,7 +470,7 @@ final class Losses {
 
     private static boolean isShaped(AnnotatedMember getter) {
         return SHAPED.stream().anyMatch(getter::hasAnnotation) || getter.hasAnnotation(JsonFormat.class)
-            || getter.hasAnnotation(JsonDeserialize.class);
+            || getter.hasAnnotation(JsonDeserialize.class) || getter.hasAnnotation(JsonUnwrapped.class);
     }
 
     /**
@@ -391,9 +478,11 @@ final class Losses {
      * a getter only shows one of them again, which would get its members twice.
      */
     static void skipDerived(BeanDescription bean, BeanDeserializerBuilder builder) {
-        var known = bean.findProperties().stream().map(it -> it.getInternalName()).toList();
-        var fields = fields(bean.getBeanClass()).stream().map(Field::getName).toList();
-        if (isOfJava(bean.getBeanClass()) || fields.isEmpty() || !known.containsAll(fields)) return;
+        var known = bean.findProperties().stream().filter(it -> it.couldSerialize())
+            .map(it -> it.getInternalName()).toList();
+        var fields = allFields(bean.getBeanClass()).stream().filter(it -> !it.getType().isPrimitive())
+            .map(Field::getName).toList();
+        if (fields.isEmpty() || !known.containsAll(fields)) return;
         for (var property : bean.findProperties()) {
             boolean isSetterless = builder.findProperty(property.getFullName()) instanceof SetterlessProperty;
             if (isSetterless && !fields.contains(property.getInternalName())) {
