@@ -90,6 +90,29 @@ type viaJSONBytes struct{ Name, token string }
 func (v viaJSONBytes) MarshalBinary() ([]byte, error)  { return json.Marshal(v) }
 func (v *viaJSONBytes) UnmarshalBinary(b []byte) error { return json.Unmarshal(b, v) }
 
+type (
+	cached   struct{ Name, lower string }
+	document map[string]any
+	folded   string
+	account  struct{ ID, Password string }
+	envelope struct{ Body any }
+)
+
+func (c cached) MarshalBinary() ([]byte, error)    { return []byte(c.Name), nil }
+func (d document) MarshalBinary() ([]byte, error)  { return json.Marshal(d) }
+func (d *document) UnmarshalBinary(b []byte) error { return json.Unmarshal(b, d) }
+func (f folded) MarshalBinary() ([]byte, error)    { return bytes.ToLower([]byte(f)), nil }
+func (f *folded) UnmarshalBinary(b []byte) error   { *f = folded(b); return nil }
+func (a account) Equal(b account) bool             { return a.ID == b.ID }
+func (a account) MarshalJSON() ([]byte, error)     { return json.Marshal(struct{ ID string }{a.ID}) }
+func (e envelope) MarshalJSON() ([]byte, error)    { return json.Marshal(struct{ Body any }(e)) }
+func (e *envelope) UnmarshalJSON(b []byte) error   { return json.Unmarshal(b, (*struct{ Body any })(e)) }
+
+func (c *cached) UnmarshalBinary(b []byte) error {
+	*c = cached{string(b), strings.ToLower(string(b))}
+	return nil
+}
+
 func (v viaOwn) MarshalCBOR() ([]byte, error)  { return cbor.Marshal(v.n) }
 func (v *viaOwn) UnmarshalCBOR(b []byte) error { return cbor.Unmarshal(b, &v.n) }
 func (d dollars) MarshalJSON() ([]byte, error) { return json.Marshal(float64(d) / 100) }
@@ -174,6 +197,9 @@ func TestValuesComeBackFromTheirForms(t *testing.T) {
 		{map[time.Duration]int{time.Hour: 1}, `{"PT3600S": 1}`},
 		{map[time.Time]int{noon: 1}, `{"2030-05-17T12:00:00Z": 1}`},
 		{map[any]struct{}{true: {}, "a": {}, int64(-1): {}}, `[-1, "a", true]`},
+		{new(time.Time), `0("0001-01-01T00:00:00Z")`}, {account{"a", "b"}, `{"ID": "a", "Password": "b"}`},
+		{envelope{int64(1)}, `{"Body": 1}`}, {envelope{1.0}, `{"Body": 1.0}`},
+		{document{"a": int64(1<<60 + 1)}, `{"a": 1152921504606846977}`},
 		{time.Duration(math.MinInt64), `"-P106751DT85636.854775808S"`},
 		{struct {
 			A amount  `json:"a,omitempty"`
@@ -209,7 +235,16 @@ func TestValuesWithBookkeepingAreStored(t *testing.T) {
 	value.once.Do(func() { must(proto.Marshal(value.At)) })
 	same(t, must(cbor.Diagnose(must(Marshal(value)))), `{"At": {"seconds": 1905249600}}`)
 	message := must(structpb.NewStruct(map[string]any{"a": 1.5}))
-	same(t, proto.Equal(must(readAs(message, must(Marshal(message)))).(proto.Message), message), true)
+	for _, earlier := range []bool{false, true} {
+		back := must(readAs(message, must(marshal(message, earlier))))
+		same(t, proto.Equal(back.(proto.Message), message), true)
+	}
+}
+
+func TestValuesThatAreURLsComeBackAndKeepTheirBytesAsKeys(t *testing.T) {
+	value := &url.URL{Scheme: "postgres", User: url.UserPassword("a", "b"), Host: "c", Path: "d"}
+	same(t, must(readAs(value, must(Marshal(value)))), any(value))
+	same(t, must(marshal(value, true)), Raw(must(firstEncoder.Marshal(value))))
 }
 
 func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
@@ -234,6 +269,7 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 		{map[inner]int{{}: 1}, "a key of type"}, {map[any]int{1: 1}, "a key of type"},
 		{map[time.Time]struct{}{noon: {}, noon.Add(1): {}}, "two keys"},
 		{map[any]int{"a": 1, json.Number("a"): 2}, "two keys"}, {map[any]struct{}{inner{}: {}}, "concrete"},
+		{viaJSONBytes{"ann", "secret"}, "as another value"},
 	} {
 		for _, earlier := range []bool{false, true} {
 			_, err := marshal(c.value, earlier)
@@ -242,7 +278,8 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 			}
 		}
 	}
-	is(t, errorOf(Marshal(viaJSONBytes{"ann", "secret"})), ErrInvalidArgument)
+	same(t, must(marshal(cached{Name: "A"}, true)), Raw("\x41A")) // Nothing is lost, so the key stays.
+	same(t, must(marshal(folded("A"), true)), Raw("\x41a"))
 	same(t, must(readAs(json.RawMessage{}, must(Marshal(json.RawMessage(nil))))), any(json.RawMessage(nil)))
 	is(t, errorOf(Marshal(struct{ A fmt.Stringer }{time.Second})), ErrInvalidArgument)
 }
@@ -266,6 +303,7 @@ func TestValuesAreNotChangedInReading(t *testing.T) {
 		{"PT-1M-30S", -90 * time.Second}, {"P1DT1.5H", 1530 * time.Minute}, {"PT-0.5S", -time.Second / 2},
 		{map[string]int{"a": 1}, json.RawMessage(`{"a":1}`)}, {map[string]int{"id": 1, "x": 2}, inner{ID: 1}},
 		{map[string]int{"Celsius": 1, "removed": 2}, weather{1}}, {noon, struct{ time.Time }{noon}},
+		{[]int{1, 2}, json.RawMessage(`[1,2]`)}, {"a://b", url.URL{Scheme: "a", Host: "b"}},
 	} {
 		same(t, must(readAs(c[1], must(firstEncoder.Marshal(c[0])))), c[1])
 	}
@@ -281,7 +319,7 @@ func TestValuesOfTheFirstReleaseKeepTheirForms(t *testing.T) {
 		big.NewInt(-7), json.RawMessage(`{"a": 1}`), json.Number("1.50"), [2]byte{1, 2}, Bytes("a"), Raw{1},
 		sql.NullString{String: "a", Valid: true}, sql.Null[time.Duration]{V: 1, Valid: true}, float32(0.1),
 		stamped{Time: noon}, struct{ time.Time }{noon}, ownAndMore{viaOwn: viaOwn{1}}, bareTime{},
-		shadows{ID: 1}, map[any]any{"a": noon}, time.Time{},
+		shadows{ID: 1}, map[any]any{"a": noon}, time.Time{}, envelope{int64(1)}, cached{"A", "a"},
 		struct {
 			_    struct{} `cbor:",toarray"`
 			A, B int

@@ -5,7 +5,9 @@ package values
 import (
 	"math"
 	"math/big"
+	"net"
 	"reflect"
+	"slices"
 	"time"
 )
 
@@ -31,11 +33,12 @@ func isBlank(v reflect.Value) bool {
 }
 
 // alike is like reflect.DeepEqual. But it takes nil for empty, skips bookkeeping and fields tagged "-",
-// compares times to the microsecond, and lets a type's method Equal accept a value with other fields.
+// compares times to the microsecond, and lets a type's method Equal judge unexported fields.
 func alike(a, b reflect.Value) bool { return new(comparison).alike(a, b) }
 
 type comparison struct {
-	seen map[[2]reflect.Value]bool // Pointers and maps under way, since a value may contain itself.
+	seen      map[[2]reflect.Value]bool // Pointers and maps under way, since a value may contain itself.
+	isRetyped bool                      // An any had a number as an integer and as a float.
 }
 
 func (c *comparison) alike(a, b reflect.Value) bool {
@@ -44,6 +47,7 @@ func (c *comparison) alike(a, b reflect.Value) bool {
 		return a.IsValid() == b.IsValid()
 	case a.Type() != b.Type(): // Inside an any, JSON turns integers into floats.
 		x, y := numberIn(a), numberIn(b)
+		c.isRetyped = c.isRetyped || a.CanFloat() != b.CanFloat()
 		return x != nil && y != nil && x.Cmp(y) == 0
 	case a.Kind() == reflect.Struct && a.CanConvert(timeType):
 		cut := func(v reflect.Value) time.Time {
@@ -53,6 +57,11 @@ func (c *comparison) alike(a, b reflect.Value) bool {
 	}
 	a, b = addressable(a), addressable(b)
 	return c.byKind(a, b) || equalByMethod(a, b)
+}
+
+// fields compares only the stored fields of two structs.
+func (c *comparison) fields(a, b reflect.Value, s *shape) bool {
+	return !slices.ContainsFunc(s.fields, func(f structField) bool { return !c.alike(f.in(a), f.in(b)) })
 }
 
 func numberIn(v reflect.Value) *big.Float {
@@ -124,10 +133,14 @@ func equalByMethod(a, b reflect.Value) (equal bool) {
 		return x.Cmp(b.Addr().Interface().(*big.Rat)) == 0
 	case *big.Float:
 		return x.Cmp(b.Addr().Interface().(*big.Float)) == 0
+	case *net.IP:
+		return x.Equal(b.Interface().(net.IP))
 	}
 	method := a.Addr().MethodByName("Equal")
 	if !method.IsValid() {
 		return false
+	} else if s := shapeOf(a.Type()); !s.isOpaque && s.lostField(a) == nil {
+		return false // Equal may compare only an ID, and the fields can keep all of the value.
 	}
 	for _, other := range []reflect.Value{b, b.Addr()} {
 		t := method.Type()

@@ -90,7 +90,8 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 		}
 		return decoder.Unmarshal(item, v.Addr().Interface())
 	case reflect.Slice, reflect.Array:
-		if major == cborList || major == cborBytes && s.elem.typ.Kind() == reflect.Uint8 {
+		isBytes := major == cborBytes && s.elem.typ.Kind() == reflect.Uint8
+		if isBytes || major == cborList && s.typ != rawJSONType {
 			return decodeList(item, v, s)
 		}
 	case reflect.Map:

@@ -123,8 +123,12 @@ func (e encodeState) pointer(out []byte, v reflect.Value, s *shape) ([]byte, err
 		return append(out, cborNull), nil
 	}
 	all, err := e.value(out, v.Elem(), s.elem)
-	if err == nil && s.elem.writes != 0 && isNull(all[len(out):]) {
-		e.earlier = true // The marshaler's null would come back as a nil pointer.
+	switch { // Null would come back as a nil pointer.
+	case err != nil || !isNull(all[len(out):]):
+	case s.elem.typ == timeType:
+		return appendText(append(out, cborTag), time.Time{}.Format(time.RFC3339))
+	case s.elem.writes != 0:
+		e.earlier = true
 		return e.value(out, v.Elem(), s.elem)
 	}
 	return all, err
@@ -273,6 +277,10 @@ func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, er
 				continue
 			}
 			out = appendString(out, cborText, f.name)
+		}
+		e := e
+		if f.typ.Kind() == reflect.Interface && f.typ.NumMethod() > 0 && s.reads&s.writes&viaJSON != 0 {
+			e.earlier = false // The fields cannot read this, and UnmarshalJSON would misread it.
 		}
 		if count++; !part.IsValid() {
 			out = append(out, cborNull)

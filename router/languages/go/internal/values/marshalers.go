@@ -160,10 +160,7 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 		return nil, err
 	}
 	embedded := embeddedAuthor(format, data, v)
-	// The first release stored this, and programs rely on it. A type without exported fields may have caches
-	// that no comparison understands, and its users cannot add a method Equal.
-	isTrusted := s.reads&format != 0 && (format == viaCBOR || len(s.fields) == 0)
-	if format&(viaCBOR|viaBinary) != 0 && embedded < 0 && (e.earlier || isTrusted) {
+	if embedded < 0 && e.trusts(format, s) {
 		return data, nil
 	}
 	if embedded >= 0 && format != viaCBOR && !e.earlier && s.isBlankBeside(embedded, v) {
@@ -191,9 +188,23 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 				return e.byKind(nil, v, s) // Null would come back as a nil map, which takes no entries.
 			}
 		}
-		back := reflect.New(s.typ).Elem()
-		if err = decodeValue(item, back, s); err == nil && alike(v, back) {
+		back, c := reflect.New(s.typ).Elem(), new(comparison)
+		if err = decodeValue(item, back, s); err != nil {
+			continue
+		}
+		if c.alike(v, back) {
+			// The kind keeps 1 and 1.0 apart. It serves unless the marshaler renames the fields.
+			hasOwnNames := v.Kind() == reflect.Struct && format == viaJSON &&
+				(majorOf(item) != cborDict || s.knownKeys(item) < len(keysOf(item)))
+			if c.isRetyped && !e.earlier && !hasOwnNames {
+				if exact, err := e.byKind(nil, v, s); err == nil {
+					return exact, nil
+				}
+			}
 			return item, nil
+		}
+		if format == viaBinary && len(s.fields) > 0 && s.lostField(v) == nil && c.fields(v, back, s) {
+			return item, nil // The unmarshaler only filled unexported fields.
 		}
 	}
 	name := marshalerNames[format]
@@ -208,6 +219,20 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 	}
 	return nil, fmt.Errorf("%v would come back from Marshal%s as another value: round it to what that "+
 		"method keeps, tag the fields that may be lost `json:\"-\"`, or give it a method Equal", s.typ, name)
+}
+
+// trusts reports whether a marshaler needs no check. The first release used these, and programs rely on that.
+func (e encodeState) trusts(format formats, s *shape) bool {
+	if format&(viaCBOR|viaBinary) == 0 {
+		return false
+	} else if e.earlier { // A key keeps its bytes. Records, dicts and lists are more often values.
+		kind := s.typ.Kind()
+		hasParts := kind == reflect.Struct && !s.isOpaque || kind == reflect.Map || kind == reflect.Slice
+		return format == viaCBOR || s.reads&format == 0 || s.typ == urlType || !hasParts
+	}
+	// A struct without exported fields may have caches that no comparison understands, and its users cannot
+	// add a method Equal.
+	return s.reads&format != 0 && (format == viaCBOR || s.isOpaque && len(s.fields) == 0)
 }
 
 // embeddedAuthor returns the embedded field whose marshaler writes the same as the whole struct's, or -1. Go
@@ -259,7 +284,8 @@ var errEmptied = errors.New("the dict is empty, since an earlier client dropped 
 
 // decodeByUnmarshaler reads an item that is not null into a type with an unmarshaler.
 func decodeByUnmarshaler(item []byte, v reflect.Value, s *shape) error {
-	if format := s.reads & (viaBinary | viaGob); format != 0 && majorOf(item) == cborBytes {
+	isBinary := majorOf(item) == cborBytes || majorOf(item) == cborText && s.typ == urlType
+	if format := s.reads & (viaBinary | viaGob); format != 0 && isBinary {
 		return readVia(format, bytes.Clone(stringOf(item)), v)
 	}
 	before := reflect.Zero(s.typ)
@@ -363,6 +389,7 @@ func (s *shape) prefersJSON(dict []byte, byFields reflect.Value) bool {
 		written[key] = true
 	}
 	known := slices.DeleteFunc(keysOf(dict), func(key string) bool { return !written[key] })
+	c := new(comparison)
 	return len(known) > s.knownKeys(dict) ||
-		!slices.ContainsFunc(s.fields, func(f structField) bool { return !alike(f.in(v), f.in(byFields)) })
+		c.fields(v, byFields, s) && (!c.isRetyped || s.lostField(v) != nil)
 }

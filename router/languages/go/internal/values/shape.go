@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"math/big"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ var (
 	rawType, bytesType          = reflect.TypeFor[cbor.RawMessage](), reflect.TypeFor[cbor.ByteString]()
 	bigIntType, bigFloatType    = reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float]()
 	rawJSONType, jsonNumberType = reflect.TypeFor[json.RawMessage](), reflect.TypeFor[json.Number]()
+	urlType, userinfoType       = reflect.TypeFor[url.URL](), reflect.TypeFor[url.Userinfo]()
 	cborTagType                 = reflect.TypeFor[cbor.Tag]()
 )
 
@@ -139,6 +141,7 @@ func listFields(types []reflect.Type) (all []structField) {
 		switch {
 		case tag == "-" || !declared.IsExported() && isBookkeeping(t, declared):
 			continue
+		case t == userinfoType: // A URL that its text would change is stored by its fields.
 		case !declared.IsExported() && !isEmbedded:
 			f.loss = errUnexported
 		case !isEmbedded || options[0] != "":
