@@ -1,99 +1,54 @@
 package quorate;
 
-import com.fasterxml.jackson.annotation.JacksonInject;
-import com.fasterxml.jackson.annotation.JsonBackReference;
-import com.fasterxml.jackson.annotation.JsonFilter;
-import com.fasterxml.jackson.annotation.JsonFormat;
+import static quorate.Shapes.ANY;
+import static quorate.Shapes.fields;
+import static quorate.Shapes.hasEquals;
+import static quorate.Shapes.isOfJava;
+
 import com.fasterxml.jackson.annotation.JsonIdentityInfo;
-import com.fasterxml.jackson.annotation.JsonIdentityReference;
-import com.fasterxml.jackson.annotation.JsonIgnore;
-import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
-import com.fasterxml.jackson.annotation.JsonIgnoreType;
-import com.fasterxml.jackson.annotation.JsonIncludeProperties;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
-import com.fasterxml.jackson.annotation.JsonUnwrapped;
-import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.annotation.JsonDeserialize;
-import com.fasterxml.jackson.databind.annotation.JsonSerialize;
-import com.fasterxml.jackson.databind.deser.BeanDeserializerBuilder;
-import com.fasterxml.jackson.databind.deser.impl.SetterlessProperty;
-import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
-import com.fasterxml.jackson.databind.ser.impl.UnknownSerializer;
-import com.fasterxml.jackson.databind.ser.std.BeanSerializerBase;
-import com.fasterxml.jackson.databind.ser.std.JsonValueSerializer;
-import com.fasterxml.jackson.databind.ser.std.ReferenceTypeSerializer;
-import com.fasterxml.jackson.databind.type.TypeFactory;
 import java.io.File;
 import java.io.IOException;
-import java.lang.annotation.Annotation;
 import java.lang.ref.Reference;
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
-import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
 import java.nio.file.Path;
 import java.util.ArrayDeque;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
-import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.TimeZone;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import quorate.Shapes.Shape;
 
 /**
  * Refuses a value that would lose contents in silence. It visits what Jackson writes, reads each object
  * back, and compares its fields.
  */
 final class Losses {
-    private static final JavaType ANY = TypeFactory.unknownType();
     private static final int LEVELS_COMPARED = 4;
-    /** With one of these, the program has decided whether a field is stored. */
-    private static final List<Class<? extends Annotation>> DECIDED = List.of(JsonIgnore.class,
-        JsonProperty.class, JsonBackReference.class, JacksonInject.class);
-    /** With one of these, it has decided what is stored of the field's value. */
-    private static final List<Class<? extends Annotation>> SHAPED = List.of(JsonSerialize.class,
-        JsonIgnoreProperties.class, JsonIncludeProperties.class, JsonIdentityReference.class,
-        JsonFilter.class);
     private final ObjectMapper mapper;
-    private final Map<JavaType, Shape> shapes = new ConcurrentHashMap<>();
-    private final Map<Class<?>, Shape> plainShapes = new ConcurrentHashMap<>();
+    private final Shapes shapes;
 
-    private record Getter(String name, AnnotatedMember member, JavaType type) {}
-
-    /**
-     * How Jackson writes a class.
-     *
-     * @param hidden the fields that no getter of the same name shows
-     * @param others the getters that may show them under another name
-     * @param compared the other fields with their getters, unless an annotation says how to store them
-     */
-    private record Shape(JavaType type, boolean isBean, boolean isContainer, boolean hasTypeId,
-        boolean hasObjectId, List<Getter> getters, List<Field> shown, List<Field> hidden,
-        List<AnnotatedMember> others, Map<Field, AnnotatedMember> compared) {}
-
-    Losses(ObjectMapper mapper) { this.mapper = mapper; }
-
-    static boolean isOfJava(Class<?> type) {
-        return type.isPrimitive() || type.getName().startsWith("java.");
+    Losses(ObjectMapper mapper) {
+        this.mapper = mapper;
+        shapes = new Shapes(mapper);
     }
 
     /** Throws if a part would be lost. Returns whether the value has objects with @JsonIdentityInfo. */
@@ -116,26 +71,28 @@ final class Losses {
         private boolean hasReferences;
 
         void value(Object value, JavaType declared) throws IOException {
-            var shape = shape(value.getClass(), declared);
+            var shape = shapes.of(value.getClass(), declared);
             checkScalar(value);
-            boolean isLeaf = !shape.isBean && !shape.isContainer && shape.hidden.isEmpty();
+            boolean isLeaf = !shape.isBean() && !shape.isContainer() && shape.hidden().isEmpty();
             if (isLeaf || !seen.isEmpty() && seen.contains(value)) return;
             above.push(value);
             // Jackson decides about cycles. Remembering only deep objects keeps the usual value fast.
-            if (above.size() > Values.DEPTH_MAX || shape.hasObjectId) seen.add(value);
-            hasReferences |= shape.hasObjectId;
-            if (shape.isBean) checkClass(value, shape, declared);
-            if (!shape.isContainer || declared.hasRawClass(value.getClass())) checkFields(value, shape, this);
-            for (var getter : shape.getters) {
+            if (above.size() > Values.DEPTH_MAX || shape.hasObjectId()) seen.add(value);
+            hasReferences |= shape.hasObjectId();
+            if (shape.isBean()) checkClass(value, shape, declared);
+            boolean isDeclared = declared.hasRawClass(value.getClass());
+            if (!shape.isContainer() || isDeclared) checkFields(value, shape, this);
+            for (var getter : shape.getters()) {
                 Object part;
                 try {
-                    part = getter.member.getValue(value);
+                    part = getter.member().getValue(value);
                 } catch (IllegalArgumentException error) {
-                    throw JsonMappingException.wrapWithPath(error, value, getter.name);
+                    throw JsonMappingException.wrapWithPath(error, value, getter.name());
                 }
-                part(part, getter.type, getter.name);
+                part(part, getter.type(), getter.name());
             }
-            if (shape.isContainer) members(value, Objects.requireNonNullElse(declared.getContentType(), ANY));
+            var memberType = Objects.requireNonNullElse(declared.getContentType(), ANY);
+            if (shape.isContainer()) members(value, memberType);
             above.pop();
         }
 
@@ -203,7 +160,7 @@ final class Losses {
 
     /** Jackson takes {@code toString} for a key of a class that it does not know. */
     private void checkKey(Object key) throws IOException {
-        if (isPlain(key) || !key.getClass().isArray() && !shape(key.getClass(), ANY).isBean) return;
+        if (isPlain(key) || !key.getClass().isArray() && !shapes.of(key.getClass(), ANY).isBean()) return;
         String text = key.toString(), name = key.getClass().getSimpleName();
         var map = Map.of(key, 0);
         if (!Arrays.equals(bytes(map), bytes(Map.of(text, 0)))) return;
@@ -218,12 +175,12 @@ final class Losses {
 
     private void checkClass(Object value, Shape shape, JavaType declared) throws IOException {
         if (declared.hasRawClass(value.getClass()) || declared.isJavaLangObject()) return;
-        if (shape(declared.getRawClass(), declared).hasTypeId) return;
-        var added = Stream.concat(shape.shown.stream(), shape.hidden.stream())
+        if (shapes.of(declared.getRawClass(), declared).hasTypeId()) return;
+        var added = Stream.concat(shape.shown().stream(), shape.hidden().stream())
             .filter(it -> !it.getDeclaringClass().isAssignableFrom(declared.getRawClass())).findFirst();
         var back = added.isEmpty() ? null : readBack(value, declared);
         if (back == null || added.get().getDeclaringClass().isInstance(back)) return;
-        if (shape.hidden.isEmpty() && Arrays.equals(bytes(value), bytes(back))) return;
+        if (shape.hidden().isEmpty() && Arrays.equals(bytes(value), bytes(back))) return;
         throw lost(added.get(), "this field would be lost, since a " + value.getClass().getName()
             + " comes back as a " + back.getClass().getName()
             + ". Declare the subclass, or use @JsonTypeInfo");
@@ -231,34 +188,34 @@ final class Losses {
 
     private void checkFields(Object value, Shape shape, Visit visit) throws IOException {
         var type = value.getClass();
-        if (shape.isBean && (isOfJava(type) || type.isSynthetic())) {
+        if (shape.isBean() && (isOfJava(type) || type.isSynthetic())) {
             // The JDK shows no fields. A BitSet, for one, would be stored as {"empty": false}.
             // A line of a stack trace only comes back with "" for null.
             boolean compares = hasEquals(type) && type != StackTraceElement.class;
-            var back = compares ? readBack(value, shape.type) : null;
+            var back = compares ? readBack(value, shape.type()) : null;
             boolean isHandle = value instanceof Future || value instanceof Reference || type.isSynthetic();
             if (!isHandle && (back == null || back.equals(value))) return;
             throw lost(null, "the contents of a " + type.getName() + " would be lost. Store another type, or "
                 + "add a serializer with Builder.jackson");
         }
-        if (shape.hidden.isEmpty() && shape.compared.isEmpty()) return;
-        var back = readBack(value, shape.type);
+        if (shape.hidden().isEmpty() && shape.compared().isEmpty()) return;
+        var back = readBack(value, shape.type());
         if (type.isInstance(back)) checkGetters(value, back, shape);
         // A class with @JsonValue has chosen its form. Only a copy that differs speaks against it.
-        if (!shape.isBean && !shape.isContainer && (back == null || value.equals(back))) return;
-        for (var field : shape.hidden) {
+        if (!shape.isBean() && !shape.isContainer() && (back == null || value.equals(back))) return;
+        for (var field : shape.hidden()) {
             var content = get(field, value);
             boolean isKept = type.isInstance(back)
                 ? comesBack(content, field, back) : isEmpty(content) || isShown(content, value, shape);
             if (isKept || visit.isBackLink(field, content)) continue;
-            throw lost(field, "this field of " + type.getName() + " would be lost. " + (shape.isBean
+            throw lost(field, "this field of " + type.getName() + " would be lost. " + (shape.isBean()
                 ? "Give it a getter and a setter, or @JsonProperty; or" : "Store it beside the value, or")
                 + " mark it as transient");
         }
     }
 
     private void checkGetters(Object value, Object back, Shape shape) throws IOException {
-        for (var each : shape.compared.entrySet()) {
+        for (var each : shape.compared().entrySet()) {
             var getter = each.getValue();
             Object content = get(each.getKey(), value), copy = get(each.getKey(), back);
             var shown = getter.getValue(value);
@@ -299,7 +256,7 @@ final class Losses {
     /** For a class that Jackson cannot construct. */
     private boolean isShown(Object content, Object value, Shape shape) {
         byte[] form = bytes(content);
-        return shape.isContainer || form != null && shape.others.stream().map(it -> it.getValue(value))
+        return shape.isContainer() || form != null && shape.others().stream().map(it -> it.getValue(value))
             .anyMatch(shown -> Arrays.equals(form, bytes(shown))
                 || isPlain(content) && shown instanceof String text && text.contains(content.toString()));
     }
@@ -350,11 +307,6 @@ final class Losses {
             || content instanceof Map<?, ?> map && map.isEmpty();
     }
 
-    private static boolean hasEquals(Class<?> type) {
-        return Stream.of(type.getMethods())
-            .anyMatch(it -> it.getName().equals("equals") && it.getDeclaringClass() != Object.class);
-    }
-
     /** Null if Jackson cannot write the value, as with a lock. */
     private byte[] bytes(Object value) {
         var out = new Sorting.Output(ANY, false);
@@ -389,136 +341,5 @@ final class Losses {
         } catch (IllegalAccessException error) {
             throw new IllegalStateException(error);
         }
-    }
-
-    /** Those that hold contents. Compilers and proxies add fields with a $. */
-    private static List<Field> fields(Class<?> type) {
-        return allFields(type).stream()
-            .filter(it -> !Modifier.isTransient(it.getModifiers()) && !it.getName().contains("$")).toList();
-    }
-
-    private static List<Field> allFields(Class<?> type) {
-        return Stream.<Class<?>>iterate(type, it -> it != null && !isOfJava(it), Class::getSuperclass)
-            .flatMap(it -> Stream.of(it.getDeclaredFields()))
-            .filter(it -> !Modifier.isStatic(it.getModifiers()) && !it.isSynthetic() && it.trySetAccessible())
-            .toList();
-    }
-
-    private Shape shape(Class<?> type, JavaType declared) throws JsonMappingException {
-        var shape = plainShapes.get(type);
-        if (shape == null) plainShapes.put(type, shape = analyse(mapper.constructType(type)));
-        if (!shape.isBean || !declared.hasGenericTypes() || !declared.isTypeOrSuperTypeOf(type)) return shape;
-        var exact = mapper.getTypeFactory().constructSpecializedType(declared, type, true);
-        if (!shapes.containsKey(exact)) shapes.put(exact, analyse(exact));
-        return shapes.get(exact);
-    }
-
-    private Shape analyse(JavaType type) throws JsonMappingException {
-        var all = mapper.getSerializerProviderInstance();
-        Object writer = all.findValueSerializer(type);
-        boolean isBean = writer instanceof BeanSerializerBase || writer instanceof UnknownSerializer;
-        boolean isContainer = Sorting.writesMembers(writer) || writer instanceof ReferenceTypeSerializer;
-        var raw = type.getRawClass();
-        boolean hasFields = isBean || isContainer || writer instanceof JsonValueSerializer;
-        var fields = hasFields ? fields(raw) : List.<Field>of();
-        // Guava's multimaps keep all their contents in transient fields.
-        if (isBean && fields.isEmpty() && hasEquals(raw)) fields = allFields(raw);
-        var getters = new ArrayList<Getter>();
-        var written = new HashMap<String, AnnotatedMember>();
-        var decided = hasFields && !isContainer ? decided(type) : Set.<String>of();
-        boolean hasObjectId = writer instanceof BeanSerializerBase bean && bean.usesObjectId();
-        if (writer instanceof BeanSerializerBase bean) {
-            var names = new HashSet<String>();
-            bean.properties().forEachRemaining(it -> names.add(it.getName()));
-            var description = mapper.getSerializationConfig().introspect(type);
-            var rest = description.findAnyGetter();
-            if (rest != null) {
-                rest.fixAccess(true);
-                written.put("", rest);
-                getters.add(new Getter(rest.getName(), rest, rest.getType()));
-            }
-            for (var property : description.findProperties()) {
-                var member = property.getAccessor();
-                if (member == null) continue;
-                if (!names.contains(property.getName())) {
-                    decided.add(stem(property.getInternalName()));
-                    continue;
-                }
-                member.fixAccess(true);
-                written.put(property.getInternalName(), member);
-                hasObjectId |= member.hasAnnotation(JsonIdentityInfo.class);
-                if (member.getRawType().isPrimitive() || member.getRawType() == String.class) continue;
-                if (SHAPED.stream().anyMatch(member::hasAnnotation)) continue;
-                boolean findsClass =
-                    member.hasAnnotation(JsonTypeInfo.class) || member.hasAnnotation(JsonDeserialize.class);
-                getters.add(new Getter(property.getName(), member, findsClass ? ANY : member.getType()));
-            }
-        }
-        var shown = new ArrayList<Field>();
-        var hidden = new ArrayList<Field>();
-        var compared = new LinkedHashMap<Field, AnnotatedMember>();
-        for (var field : fields) {
-            var getter = written.remove(field.getName());
-            if (getter != null) shown.add(field);
-            if (decided.contains(stem(field.getName())) || isIgnoredType(field)) continue;
-            if (getter == null) hidden.add(field);
-            else if (!hasObjectId && !isShaped(getter)) compared.put(field, getter);
-        }
-        return new Shape(type, isBean, isContainer, all.findTypeSerializer(type) != null, hasObjectId,
-            getters, shown, hidden, List.copyOf(written.values()), compared);
-    }
-
-    private static boolean isShaped(AnnotatedMember getter) {
-        return SHAPED.stream().anyMatch(getter::hasAnnotation) || getter.hasAnnotation(JsonFormat.class)
-            || getter.hasAnnotation(JsonDeserialize.class) || getter.hasAnnotation(JsonUnwrapped.class);
-    }
-
-    /**
-     * Jackson fills a getter's collection if there is no setter. If each field is a property of its own, such
-     * a getter only shows one of them again, which would get its members twice.
-     */
-    static void skipDerived(BeanDescription bean, BeanDeserializerBuilder builder) {
-        var known = bean.findProperties().stream().filter(it -> it.couldSerialize())
-            .map(it -> it.getInternalName()).toList();
-        var fields = allFields(bean.getBeanClass()).stream().filter(it -> !it.getType().isPrimitive())
-            .map(Field::getName).toList();
-        if (fields.isEmpty() || !known.containsAll(fields)) return;
-        for (var property : bean.findProperties()) {
-            boolean isSetterless = builder.findProperty(property.getFullName()) instanceof SetterlessProperty;
-            if (isSetterless && !fields.contains(property.getInternalName())) {
-                builder.removeProperty(property.getFullName());
-                builder.addIgnorable(property.getName());
-            }
-        }
-    }
-
-    private static boolean isIgnoredType(Field field) {
-        return field.getType().isAnnotationPresent(JsonIgnoreType.class);
-    }
-
-    /** The stems of the fields that annotations store or leave out, also through a mix-in or an accessor. */
-    private Set<String> decided(JavaType type) {
-        var config = mapper.getSerializationConfig();
-        var info = config.introspectClassAnnotations(type).getClassInfo();
-        var members = new ArrayList<AnnotatedMember>();
-        info.fields().forEach(members::add);
-        info.memberMethods().forEach(members::add);
-        var stems = new HashSet<String>();
-        for (var member : members) {
-            // A setter's @JsonProperty stores nothing.
-            var named = member.getAnnotation(JsonProperty.class);
-            if (named != null && named.access() == JsonProperty.Access.AUTO) continue;
-            if (DECIDED.stream().anyMatch(member::hasAnnotation)) stems.add(stem(member.getName()));
-        }
-        var ignored = config.getDefaultPropertyIgnorals(type.getRawClass(), info);
-        if (ignored != null) ignored.getIgnored().forEach(it -> stems.add(stem(it)));
-        var only = config.getDefaultPropertyInclusions(type.getRawClass(), info);
-        if (only != null && only.getIncluded() != null) members.forEach(it -> stems.add(stem(it.getName())));
-        return stems;
-    }
-
-    /** The same for a field and its accessors. */
-    private static String stem(String name) {
-        return name.replaceFirst("^(get|set|is|m)(?=\\p{Lu})|^_", "").toLowerCase(Locale.ROOT);
     }
 }

@@ -122,7 +122,7 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
         } else if (value instanceof Map<?, ?> map && map.size() > 1) {
             // The maps of other libraries may have an order and not say so.
             var entries = map.entrySet();
-            if (!Losses.isOfJava(entries.getClass())) return null;
+            if (!Shapes.isOfJava(entries.getClass())) return null;
             if (map instanceof EnumMap || isLinked(entries)) return null;
         } else {
             return null;

@@ -132,14 +132,14 @@ final class Strict extends DelegatingDeserializer {
                 DeserializationConfig config, BeanDescription bean, JsonDeserializer<?> it) {
                 boolean isScalar = it instanceof StdScalarDeserializer || it.handledType() == Time.class;
                 return isScalar && it.getClass().getName().startsWith(JACKSON)
-                    && Losses.isOfJava(it.handledType()) && it.handledType() != Object.class
+                    && Shapes.isOfJava(it.handledType()) && it.handledType() != Object.class
                     ? new Strict(it, settings, none, false) : it;
             }
 
             @Override
             public BeanDeserializerBuilder updateBuilder(
                 DeserializationConfig config, BeanDescription bean, BeanDeserializerBuilder builder) {
-                Losses.skipDerived(bean, builder);
+                Shapes.skipDerived(bean, builder);
                 return builder;
             }
 

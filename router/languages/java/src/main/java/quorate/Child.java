@@ -85,7 +85,8 @@ final class Child {
             return process = command.start();
         } catch (IOException error) {
             throw new UnavailableException(error.getMessage() + ". Put the command of Quorate's Python "
-                + "package in PATH or QUORATE_PROGRAM, set QUORATE_PROXY, or use quorate+grpc://", Retry.SAFE);
+                + "package in PATH or QUORATE_PROGRAM, set QUORATE_PROXY, or use quorate+grpc://",
+                Retry.SAFE);
         }
     }
 
