@@ -287,6 +287,7 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 func TestValuesAreNotChangedInReading(t *testing.T) {
 	for _, c := range [][2]any{
 		{300, int8(0)}, {-1, uint(0)}, {1.0, 0}, {1<<53 + 1, 0.0}, {math.MaxInt64, 0.0}, {1e300, float32(0)},
+		{1798564400000, time.Time{}},
 		{5, true}, {5, ""}, {[]int{1, 2}, [1]int{}}, {[]byte{1}, [2]byte{}},
 		{"P1M", time.Second}, {"PT", time.Second}, {"P999999D", time.Second},
 		{"PT0.0000000001S", time.Second},

@@ -380,6 +380,7 @@ public class ValueRules {
         assert read(new Derived(), type(Derived.class)).extra == 1;
         assert read(new ForOthers(5, ""), type(Object.class)).equals(Map.of("amount", "5 cents"));
         unreadable(new ForOthers(5, ""), ForOthers.class);
+        unreadable(DATE.toInstant(), LocalDate.class);
         assert back(new IllegalStateException("x"), type(Exception.class)).getMessage().equals("x");
         client.value("v", new TypeReference<List<Place>>() {}).set(List.of(new Point(1, 2)));
         assert client.value("v", Point[].class).get().get()[0].equals(new Point(1, 2));

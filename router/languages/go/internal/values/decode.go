@@ -99,7 +99,9 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 			return decodeMap(item, v, s)
 		}
 	case reflect.Struct:
-		if s.typ == timeType || s.typ == cborTagType {
+		if s.typ == timeType && isBeyondSeconds(item) {
+			return errors.New("the number is too large for seconds since 1970: read it as a number")
+		} else if s.typ == timeType || s.typ == cborTagType {
 			return decoder.Unmarshal(item, v.Addr().Interface())
 		} else if major == cborDict && !s.toArray || major == cborList && s.toArray {
 			return decodeRecord(item, v, s)
@@ -107,6 +109,14 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 	}
 	return misfit(item, s)
 }
+
+// isBeyondSeconds reports whether an item is a number that lies after the year 9999, as milliseconds do.
+func isBeyondSeconds(item []byte) bool {
+	n, isInteger := integerOf(item)
+	return isInteger && n > lastSecond || isFloat(item) && floatOf(item) > lastSecond
+}
+
+const lastSecond = 253_402_300_799
 
 func misfit(item []byte, s *shape) error {
 	return fmt.Errorf("%s does not fit %v: read it with another type, or as any", describeItem(item), s.typ)

@@ -34,6 +34,7 @@ import java.sql.Time;
 import java.sql.Timestamp;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.LocalDate;
 import java.time.OffsetDateTime;
 import java.time.Year;
 import java.time.ZonedDateTime;
@@ -274,11 +275,14 @@ final class Strict extends DelegatingDeserializer {
         if (value == null) return token == JsonToken.VALUE_NULL;
         if (isText && value instanceof BigInteger big) return big.bitLength() >= Long.SIZE;
         if (kind == Kind.TEXT && logicalType() == LogicalType.DateTime) {
-            if (isText) return format.hasPattern() || !isNumber(in.getText());
+            if (isText && format.hasPattern()) return true;
+            if (isText) return !isNumber(in.getText()) && !(type == LocalDate.class && hasTime(in.getText()));
             return token.isNumeric() && writesNumbers();
         }
         return kind.has(token);
     }
+
+    private static boolean hasTime(String text) { return text.indexOf('T') >= 0; }
 
     private static boolean isNumber(String text) {
         return !text.isEmpty() && text.charAt(0) <= '9' && NUMBER.matcher(text).matches();
