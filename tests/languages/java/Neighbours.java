@@ -89,7 +89,8 @@ public class Neighbours {
             for (long n = 0; n < 300; n++) {
                 futures.add(queue.async().take().thenRun(() -> {
                     gate.acquireUninterruptibly();
-                    map.async().size().thenApply(size -> size).join();
+                    var nested = map.async().size().thenCompose(size -> map.async().get(size));
+                    CompletableFuture.allOf(nested, map.async().size()).join();
                 }));
                 map.watch(Option.key(n)).listen(event -> {});
             }

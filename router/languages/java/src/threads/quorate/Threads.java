@@ -6,7 +6,7 @@ import java.util.concurrent.TimeUnit;
 
 /** The threads of a client. Each kind of work has its own, so the program's callbacks delay no lease. */
 final class Threads {
-    private static final int CALLBACKS_MAX = 64, ALARMS_MAX = 16, CHORES_MAX = 16;
+    private static final int CALLBACKS_MAX = 64, SPARES_MAX = 16, ALARMS_MAX = 16, CHORES_MAX = 16;
     private static final ThreadLocal<Boolean> IS_CALLBACK = ThreadLocal.withInitial(() -> false);
 
     /** One thread for sessions and calls. It never blocks, and never runs the program's code. */
@@ -19,6 +19,7 @@ final class Threads {
     /** The program's executor; null if it has given none. */
     final Executor given;
     private final Workers callbacks;
+    private final Workers spares = new Workers("quorate-spare", SPARES_MAX);
 
     Threads(Executor given) {
         this.given = given;
@@ -28,8 +29,11 @@ final class Threads {
         loop.prestartCoreThread();
     }
 
-    /** Completes a future, or runs a listener. */
-    void callBack(Runnable task) {
+    /**
+     * Completes a future, or runs a listener. It is {@code nested} if a callback has made its call. That one
+     * may be waiting for it, and so may all others, so it does not queue behind them.
+     */
+    void callBack(Runnable task, boolean nested) {
         Runnable marked = () -> {
             IS_CALLBACK.set(true);
             try {
@@ -38,7 +42,8 @@ final class Threads {
                 IS_CALLBACK.remove();
             }
         };
-        callbacks.execute(given == null ? marked : () -> offer(marked));
+        if (given != null) callbacks.execute(() -> offer(marked));
+        else (nested && callbacks.isFull() ? spares : callbacks).execute(marked);
     }
 
     private void offer(Runnable task) {
@@ -59,5 +64,6 @@ final class Threads {
         alarms.close();
         chores.close();
         callbacks.close();
+        spares.close();
     }
 }

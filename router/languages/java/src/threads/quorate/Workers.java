@@ -38,7 +38,7 @@ final class Workers implements Executor {
         synchronized (this) {
             tasks.add(task);
             notify();
-            if (idle >= tasks.size() || threads == max || threads > 0 && Clock.now() < pauseUntil) return;
+            if (idle >= tasks.size() || !mayGrow()) return;
             threads++;
         }
         try {
@@ -47,6 +47,11 @@ final class Workers implements Executor {
             if (!leaveToOthers()) work();
         }
     }
+
+    private boolean mayGrow() { return threads < max && (threads == 0 || Clock.now() >= pauseUntil); }
+
+    /** Whether another task would have to wait for one that runs. */
+    synchronized boolean isFull() { return idle <= tasks.size() && !mayGrow(); }
 
     /** Only a closed pool can lack other threads. Its client has no leases that could be held up. */
     private synchronized boolean leaveToOthers() {

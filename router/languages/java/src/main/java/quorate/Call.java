@@ -18,6 +18,8 @@ final class Call implements Order.Entrant {
     final Request request;
     /** Whether it goes on when its caller gives up. */
     final boolean outlives;
+    /** Whether a callback has made it. */
+    final boolean isNested = Threads.isInCallback();
     private final long thread = Thread.currentThread().getId();
     private final Link link;
     private final List<Request.Part> parts;

@@ -152,7 +152,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
      * ends with the items, or with the first error. Cancelling it closes the cursor.
      */
     public final CompletableFuture<Void> listen(Consumer<? super T> listener) {
-        return new Listening<>(this, request.link.threads::callBack, listener).start();
+        boolean isNested = Threads.isInCallback();
+        return new Listening<>(this, task -> request.link.threads.callBack(task, isNested), listener).start();
     }
 
     /** Ends the iteration. Any thread may call it. */

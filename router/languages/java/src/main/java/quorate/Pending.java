@@ -30,7 +30,7 @@ final class Pending<T> extends CompletableFuture<T> {
             if (error == null && (takes() || call.request.session != null)) {
                 threads.chores.execute(this::delivery);
             }
-            threads.callBack(() -> delivery().run());
+            threads.callBack(() -> delivery().run(), call.isNested);
         });
     }
 
@@ -82,7 +82,7 @@ final class Pending<T> extends CompletableFuture<T> {
         var link = call.request.link;
         link.unless(this, Duration.ofNanos(unit.toNanos(time)), () -> {
             first.overdue = end;
-            withdraw().thenRun(() -> link.threads.callBack(end));
+            withdraw().thenRun(() -> link.threads.callBack(end, call.isNested));
         });
         return this;
     }

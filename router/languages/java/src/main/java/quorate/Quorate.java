@@ -179,7 +179,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
         /**
          * Runs the callbacks: it completes futures, and calls the listeners of cursors. By default the client
-         * has up to 64 threads for them. With one thread, the futures of one thread's writes to one partition
+         * has up to 80 threads for them. With one thread, the futures of one thread's writes to one partition
          * complete in order. If the executor refuses a callback, the client runs it; it must not drop any.
          * Leases do not depend on it, and the client does not shut it down.
          */
