@@ -1,4 +1,4 @@
-// Runs the scenario that its argument names, as java/Neighbours.java does. See test_neighbours.py.
+// Runs the scenario that its argument names, as java/Neighbours.java does. See test_surroundings.py.
 package main
 
 import (

@@ -17,7 +17,7 @@ import java.util.stream.LongStream;
 import java.util.stream.Stream;
 import quorate.*;
 
-/** Runs the scenario that its argument names. See test_neighbours.py. */
+/** Runs the scenario that its argument names. See test_surroundings.py. */
 public class Neighbours {
     record User(String name, int age) {}
 
