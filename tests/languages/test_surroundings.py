@@ -16,6 +16,7 @@ import quorate.blocking
 import quorate.testing
 from tests.helpers.devprocess import ROOT, environment, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.languages.histories.faults import struck
 from tests.languages.histories.programs import go, needs_go
 from tests.languages.jvm import java, needs_java
 
@@ -124,6 +125,25 @@ def test_a_balancer_of_calls_is_refused_and_the_remedy_works(cluster, program, t
 @pytest.mark.parametrize("scenario", ["context", "crowd", "order", "executors"])
 def test_java_s_calls_end_whatever_the_program_s_threads_do(cluster, scenario):
     assert not run(in_java(), scenario, cluster.nodes[0].grpc_address)
+
+
+@needs_java
+def test_java_can_write_a_set_as_earlier_clients_did(cluster):
+    assert not run(in_java(), "earlier", cluster.nodes[0].grpc_address)
+
+
+@needs_java
+def test_java_holds_writes_back_that_would_not_fit_into_its_direct_memory(cluster):
+    (command, *rest), node = in_java(), cluster.nodes[0]
+    with subprocess.Popen(
+        [command, "-XX:MaxDirectMemorySize=10M", *rest, "burst"], stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE, env=environment(QUORATE_URL=f"quorate+grpc://{node.grpc_address}"),
+    ) as process:
+        process.stdout.readline()
+        with struck(node.pid, "freeze"):
+            process.stdin.close()
+            process.stdout.readline()
+        assert process.wait(3 * GUARD_S) == 0
 
 
 @needs_java

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -29,7 +30,8 @@ type child struct {
 // Write passes on what the child logs, and keeps the end of it.
 func (c *child) Write(text []byte) (int, error) {
 	c.said = append(c.said[max(0, len(c.said)-2048):], text...)
-	_, _ = os.Stderr.Write(text) // The proxy must go on even if nobody reads this.
+	// All must go on if nobody reads this. With os.Stderr, SIGPIPE would then end the program.
+	_, _ = syscall.Write(syscall.Stderr, text)
 	return len(text), nil
 }
 

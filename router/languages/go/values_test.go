@@ -281,6 +281,13 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 	same(t, must(marshal(cached{Name: "A"}, true)), Raw("\x41A")) // Nothing is lost, so the key stays.
 	same(t, must(marshal(folded("A"), true)), Raw("\x41a"))
 	same(t, must(readAs(json.RawMessage{}, must(Marshal(json.RawMessage(nil))))), any(json.RawMessage(nil)))
+	type Limits struct {
+		Min int `json:",omitempty"`
+		Max int `json:",omitempty"`
+	}
+	plan := struct{ *Limits }{&Limits{}}
+	same(t, must(readAs(plan, must(Marshal(plan)))), any(plan))
+	same(t, must(readAs([]any{}, must(Marshal([]any{json.Number("12")})))), any([]any{int64(12)}))
 	is(t, errorOf(Marshal(struct{ A fmt.Stringer }{time.Second})), ErrInvalidArgument)
 }
 

@@ -1,11 +1,14 @@
+import com.fasterxml.jackson.core.type.TypeReference;
 import io.grpc.Context;
 import java.lang.management.ManagementFactory;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executor;
@@ -160,6 +163,27 @@ public class Neighbours {
                 assert counter.async().add(1).thenApply(n -> n < counter.async().add(1).join()
                     && never.take().completeOnTimeout(-1L, 1, TimeUnit.MILLISECONDS).join() == -1).join();
             }
+        }
+    }
+
+    static void earlier() {
+        var names = new HashSet<>(List.of("pear", "fig", "apple", "quince", "cherry"));
+        try (var client = settings.earlierForms(true).connect()) {
+            client.value("names", new TypeReference<Set<String>>() {}).set(names);
+            assert client.value("names", List.class).get().get().equals(List.copyOf(names));
+        }
+    }
+
+    /** The test gives it 10 MB of direct memory, and stops the node for a moment once it has printed. */
+    static void burst() throws Exception {
+        try (var client = settings.sessionTimeout(Duration.ofMinutes(1)).connect()) {
+            var map = client.map("map", Long.class, byte[].class).async();
+            System.out.println("ready");
+            System.in.read();
+            var puts = LongStream.range(0, 300).mapToObj(n -> map.put(n, new byte[100_000])).toList();
+            client.counter("probe").async().get(Option.timeout(TIMEOUT)).exceptionally(late -> 0L).join();
+            System.out.println("sent");
+            puts.forEach(CompletableFuture::join);
         }
     }
 

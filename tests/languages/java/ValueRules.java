@@ -54,6 +54,20 @@ public class ValueRules {
         public boolean isZero() { return cents == 0; }
     }
 
+    enum Status {
+        MISSING, BAD;
+
+        @com.fasterxml.jackson.annotation.JsonValue int code() { return 400; }
+    }
+
+    static class Stamped {
+        public Instant changed = Instant.EPOCH;
+        private String status = "new";
+
+        public String getStatus() { return status; }
+        public void setStatus(String given) { status = given; changed = Instant.now(); }
+    }
+
     static class Masked {
         private String card = "123456789";
 
@@ -336,6 +350,8 @@ public class ValueRules {
         refuses(List.of(new Derived()), new TypeReference<List<Base>>() {}, "@JsonTypeInfo");
         refuses(new Amount(5, 0), any, "value.cents");
         refuses(new Masked(), type(Masked.class), "value.card");
+        refuses(new Stamped(), any, "value.changed");
+        refuses(new Box<>(List.of(Status.MISSING, Status.BAD)), any, "its own @JsonValue");
         var defaults = new Defaults();
         defaults.roles = List.of();
         refuses(defaults, type(Defaults.class), "value.roles");

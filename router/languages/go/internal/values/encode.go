@@ -81,6 +81,10 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 			return nil, fmt.Errorf("a reader cannot know which type to make for the interface %v: "+
 				"use a concrete type or any, or a string for an error", s.typ)
 		}
+		if !v.IsNil() && v.Elem().Type() == jsonNumberType && !e.earlier { // Its text would stay a text.
+			item, err := fromJSON([]byte(v.Elem().String()), 0)
+			return append(out, item...), err
+		}
 		return e.dynamic(out, v.Elem())
 	case reflect.Slice, reflect.Array:
 		return e.list(out, v, s)
@@ -273,7 +277,7 @@ func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, er
 		f := &s.fields[at]
 		part := f.in(v)
 		if !s.toArray {
-			if !part.IsValid() || f.isOmitted(part) {
+			if !part.IsValid() || f.isOmitted(part) && (e.earlier || !s.standsForPointer(at, v)) {
 				continue
 			}
 			out = appendString(out, cborText, f.name)
@@ -289,6 +293,25 @@ func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, er
 		}
 	}
 	return slices.Replace(out, start, start+1, appendHead(make([]byte, 0, 9), major, count)...), nil
+}
+
+// standsForPointer reports whether a field is the first behind an embedded pointer, all of whose fields would
+// be omitted. It is then stored anyway, or the pointer would come back as nil.
+func (s *shape) standsForPointer(at int, v reflect.Value) bool {
+	owner := s.fields[at].index[:len(s.fields[at].index)-1]
+	for len(owner) > 0 && s.typ.FieldByIndex(owner).Type.Kind() != reflect.Pointer {
+		owner = owner[:len(owner)-1]
+	}
+	for other := 0; len(owner) > 0 && other < len(s.fields); other++ {
+		f := &s.fields[other]
+		if len(f.index) <= len(owner) || !slices.Equal(f.index[:len(owner)], owner) {
+			continue
+		}
+		if part := f.in(v); part.IsValid() && (other < at || !f.isOmitted(part)) {
+			return false
+		}
+	}
+	return len(owner) > 0
 }
 
 // lostField returns a field that has contents and is not stored, or nil.

@@ -1,5 +1,7 @@
 package quorate;
 
+import java.lang.ref.Cleaner;
+import java.util.List;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -8,6 +10,7 @@ import java.util.concurrent.TimeUnit;
 final class Threads {
     private static final int CALLBACKS_MAX = 64, SPARES_MAX = 16, ALARMS_MAX = 16, CHORES_MAX = 16;
     private static final ThreadLocal<Boolean> IS_CALLBACK = ThreadLocal.withInitial(() -> false);
+    private static Cleaner cleaner;
 
     /** One thread for sessions and calls. It never blocks, and never runs the program's code. */
     final ScheduledThreadPoolExecutor loop =
@@ -26,7 +29,20 @@ final class Threads {
         // The program's executor may block, or run a task at once. One thread feeds it, to keep the order.
         callbacks = new Workers("quorate-callback", given == null ? CALLBACKS_MAX : 1);
         loop.setRemoveOnCancelPolicy(true);
-        loop.prestartCoreThread();
+        try {
+            cleaner();
+            loop.prestartCoreThread();
+            List.of(alarms, chores, callbacks, spares).forEach(Workers::start);
+        } catch (OutOfMemoryError error) {
+            close();
+            throw new UnavailableException("cannot start the client's threads: " + error, Retry.SAFE);
+        }
+    }
+
+    /** For cursors. It has a thread, so the first client makes it, before threads may run out. */
+    static synchronized Cleaner cleaner() {
+        if (cleaner == null) cleaner = Cleaner.create();
+        return cleaner;
     }
 
     /**

@@ -14,7 +14,7 @@ final class Workers implements Executor {
     private final Queue<Runnable> tasks = new ArrayDeque<>();
     private final ThreadFactory factory;
     private final int max;
-    private int threads = 1, idle;
+    private int threads, idle;
     /** Until then it starts no thread, since the system has refused one. */
     private long pauseUntil = Long.MIN_VALUE;
     private boolean isClosed;
@@ -22,13 +22,21 @@ final class Workers implements Executor {
     Workers(String name, int max) {
         this.max = max;
         factory = daemons(name);
-        factory.newThread(this::work).start();
     }
 
+    /** Starts the thread that it keeps. Throws OutOfMemoryError if the system has none. */
+    synchronized void start() {
+        factory.newThread(this::work).start();
+        threads++;
+    }
+
+    /** They get the class loader of this thread, and not that of whichever thread has them started. */
     static ThreadFactory daemons(String name) {
+        var loader = Thread.currentThread().getContextClassLoader();
         return work -> {
             var thread = new Thread(null, work, name, 0, false);
             thread.setDaemon(true);
+            thread.setContextClassLoader(loader);
             return thread;
         };
     }
@@ -62,11 +70,18 @@ final class Workers implements Executor {
     }
 
     private void work() {
-        for (Runnable task; (task = next()) != null; ) {
+        for (Runnable task; (task = next()) != null; ) runOrLog(task);
+    }
+
+    /** For a thread or a timer that must go on, whatever happens. */
+    static void runOrLog(Runnable task) {
+        try {
+            task.run();
+        } catch (Throwable error) { // Other languages of the JVM throw checked exceptions, too.
             try {
-                task.run();
-            } catch (Throwable error) { // Other languages of the JVM throw checked exceptions, too.
                 Link.LOG.log(System.Logger.Level.ERROR, "a callback failed", error);
+            } catch (OutOfMemoryError noRoomToSayIt) {
+                return;
             }
         }
     }

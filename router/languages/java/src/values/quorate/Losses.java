@@ -20,6 +20,7 @@ import java.math.BigDecimal;
 import java.nio.file.Path;
 import java.util.ArrayDeque;
 import java.util.Arrays;
+import java.util.Calendar;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
@@ -29,7 +30,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Properties;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.TimeZone;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
@@ -45,6 +48,7 @@ final class Losses {
     private static final int LEVELS_COMPARED = 4;
     private final ObjectMapper mapper;
     private final Shapes shapes;
+    private final Set<Enum<?>> soundConstants = ConcurrentHashMap.newKeySet();
 
     Losses(ObjectMapper mapper) {
         this.mapper = mapper;
@@ -53,6 +57,7 @@ final class Losses {
 
     /** Throws if a part would be lost. Returns whether the value has objects with @JsonIdentityInfo. */
     boolean check(Object value, JavaType declared) throws IOException {
+        checkEnum(value);
         if (isPlain(value)) return false;
         var visit = new Visit();
         visit.value(value, declared);
@@ -124,9 +129,9 @@ final class Losses {
         }
 
         private void part(Object part, JavaType declared, Object place) throws IOException {
-            if (isPlain(part)) return;
             try {
-                value(part, declared);
+                checkEnum(part);
+                if (!isPlain(part)) value(part, declared);
             } catch (JsonMappingException error) {
                 if (place instanceof Integer at) error.prependPath(null, at);
                 else if (place != null) error.prependPath(null, place.toString());
@@ -144,11 +149,13 @@ final class Losses {
     }
 
     private void checkScalar(Object value) throws IOException {
-        if (value instanceof File it && !it.isAbsolute() || value instanceof Path at && !at.isAbsolute()) {
-            // The program may have added a serializer that keeps it.
+        if (value instanceof Properties it && !it.keySet().containsAll(it.stringPropertyNames())) {
+            throw lost(null, "the defaults of Properties would be lost. Copy them into it");
+        }
+        if (value instanceof File || value instanceof Path) {
             var type = mapper.constructType(value instanceof File ? File.class : Path.class);
             if (value.equals(readBack(value, type))) return;
-            throw lost(null, "a relative path would come back as an absolute one. Store it as a String");
+            throw lost(null, "a path would come back changed, as relative ones do. Store it as a String");
         }
         if (value instanceof TimeZone it && !it.hasSameRules(TimeZone.getTimeZone(it.getID()))) {
             throw lost(null, "only the id of a TimeZone is stored, without its own rules. Use a ZoneId");
@@ -158,8 +165,19 @@ final class Losses {
         }
     }
 
+    private void checkEnum(Object value) throws IOException {
+        if (!(value instanceof Enum<?> constant) || soundConstants.contains(constant)) return;
+        var back = readBack(constant, mapper.constructType(constant.getDeclaringClass()));
+        if (back != null && back != constant) {
+            throw lost(null, "the constant " + constant.name() + " would come back as "
+                + ((Enum<?>) back).name() + ". Give each its own @JsonValue");
+        }
+        soundConstants.add(constant);
+    }
+
     /** Jackson takes {@code toString} for a key of a class that it does not know. */
     private void checkKey(Object key) throws IOException {
+        checkEnum(key);
         if (isPlain(key) || !key.getClass().isArray() && !shapes.of(key.getClass(), ANY).isBean()) return;
         String text = key.toString(), name = key.getClass().getSimpleName();
         var map = Map.of(key, 0);
@@ -249,8 +267,9 @@ final class Losses {
             return theirs.size() <= ours.size()
                 && theirs.size() >= ours.values().stream().filter(it -> !isEmpty(it)).count();
         }
-        return !(isPlain(one) && one instanceof Comparable && one.getClass() == other.getClass())
-            || one.equals(other);
+        boolean isScalar = one instanceof Comparable && (isOfJava(one.getClass()) || one instanceof Enum);
+        return !isScalar || one instanceof Calendar || one.getClass() != other.getClass()
+            || isSame(one, other, 0);
     }
 
     /** For a class that Jackson cannot construct. */

@@ -49,12 +49,12 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
     /** Takes the bytes of one value. */
     static final class Output extends ByteArrayOutputStream {
         private final JavaType type;
-        /** An object with @JsonIdentityInfo must stay before the references to it. */
-        private final boolean hasReferences;
+        /** For earlier forms, and since an object with @JsonIdentityInfo must come before its references. */
+        private final boolean keepsOrder;
 
-        Output(JavaType type, boolean hasReferences) {
+        Output(JavaType type, boolean keepsOrder) {
             this.type = type;
-            this.hasReferences = hasReferences;
+            this.keepsOrder = keepsOrder;
         }
 
         private void sort(int start, boolean isWrapped) {
@@ -116,7 +116,7 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
 
     /** Returns the output if the value is to be sorted in it, or else null. */
     private Output sorter(Object value, JsonGenerator out) throws IOException {
-        if (!(out.getOutputTarget() instanceof Output output) || output.hasReferences) return null;
+        if (!(out.getOutputTarget() instanceof Output output) || output.keepsOrder) return null;
         if (value instanceof Set<?> set && set.size() > 1) {
             if ((isDeclaredOrder || namesOrder(output.type)) && isLinked(set)) return null;
         } else if (value instanceof Map<?, ?> map && map.size() > 1) {

@@ -63,6 +63,9 @@ final class Channels {
             .proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE).build();
     }
 
+    /** Netty gives up its thread after an error, such as a lack of heap, or if it could not start it. */
+    boolean isBroken() { return network.isShuttingDown(); }
+
     /** It waits, since Netty then runs a thread for a second that would keep a program from ending. */
     void close() {
         threads.loop.schedule(() -> network.shutdownGracefully(0, 1, TimeUnit.SECONDS), 1, TimeUnit.SECONDS);

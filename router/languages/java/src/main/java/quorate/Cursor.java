@@ -61,7 +61,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         long pause = Math.max(pauseUntil, now) - now;
         link.loop.schedule(() -> link.order.enter(own), pause, TimeUnit.MICROSECONDS);
         pauseUntil = now + pause + PAUSE_MICROS;
-        cancel = Link.CLEANER.register(this, own::cancel);
+        cancel = Threads.cleaner().register(this, own::cancel);
         if (isClosed) cancel.clean();
     }
 

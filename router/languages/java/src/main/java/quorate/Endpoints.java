@@ -110,6 +110,7 @@ final class Endpoints {
 
     private synchronized Channels channels(Threads threads, boolean isUnix) {
         if (isClosed) throw Link.closed();
+        channels.values().removeIf(Channels::isBroken);
         return channels.computeIfAbsent(isUnix, any -> new Channels(threads, isUnix));
     }
 

@@ -1,6 +1,5 @@
 package quorate;
 
-import java.lang.ref.Cleaner;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
@@ -19,8 +18,6 @@ import java.util.function.Consumer;
  */
 final class Link {
     static final System.Logger LOG = System.getLogger("quorate");
-    /** For cursors. It starts a thread, so it is made with the first client, before threads run out. */
-    static final Cleaner CLEANER = Cleaner.create();
     /** For so long after a session, new credentials may still be on their way. */
     private static final long RENEW_MICROS = 3_000_000;
 
@@ -28,7 +25,7 @@ final class Link {
     final ScheduledExecutorService loop;
     final Order order;
     final List<Consumer<Quorate.State>> listeners = new CopyOnWriteArrayList<>();
-    final Values values = new Values();
+    final Values values;
     final Duration timeout;
     final Fields greeting;
     final Endpoints endpoints;
@@ -49,6 +46,7 @@ final class Link {
 
     Link(Quorate.Builder settings) {
         timeout = settings.timeout;
+        values = new Values(settings.earlierForms);
         settings.jackson.accept(values.mapper);
         endpoints = new Endpoints(settings);
         greeting = new Fields().put(Wire.OPEN_REQUEST_TIMEOUT, Codec.SECONDS, timeout)

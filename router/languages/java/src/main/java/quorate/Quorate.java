@@ -130,6 +130,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
         Duration timeout = Duration.ofSeconds(10);
         Consumer<ObjectMapper> jackson = mapper -> {};
         Executor executor;
+        boolean earlierForms;
 
         private Builder() {}
 
@@ -184,6 +185,12 @@ public final class Quorate extends Primitives implements AutoCloseable {
          * Leases do not depend on it, and the client does not shut it down.
          */
         public Builder executor(Executor executor) { return with(() -> this.executor = executor); }
+
+        /**
+         * Writes sets unsorted, and negative durations as Java spells them. Set it while programs with a
+         * client from before release 1.0 compare such values, since they find no other forms.
+         */
+        public Builder earlierForms(boolean earlier) { return with(() -> earlierForms = earlier); }
 
         /** Opens the session. Throws {@link UnavailableException} if no proxy or node answers. */
         public Quorate connect() { return new Quorate(new Link(this)); }

@@ -29,6 +29,8 @@ import java.util.function.Consumer;
 final class Session {
     static final int MESSAGE_BYTES = 2 << 20;
     private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
+    /** gRPC keeps what it cannot send yet in direct memory, of which a process may have only 10 MB. */
+    private static final int UNSENT_BYTES = 1 << 20;
     private static final long OPENING_MICROS = 5_000_000;
     /** A balancer that picks one of two nodes at random passes them once in 256 times. */
     private static final int PROBES = 8;
@@ -63,7 +65,7 @@ final class Session {
     private final ClientCall<byte[], byte[]> pings;
     private final Future<?> ticker;
     private ClientCall<byte[], byte[]> batch;
-    private long until, lastId, weight, taking;
+    private long until, lastId, weight, taking, unsent;
     volatile boolean isOver;
     /** Null until the service has answered. */
     String id;
@@ -83,7 +85,8 @@ final class Session {
         pings.sendMessage(clock().addAll(link.greeting).bytes());
         until = Clock.now() + OPENING_MICROS;
         long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
-        ticker = link.loop.scheduleWithFixedDelay(this::ping, period, period, TimeUnit.MICROSECONDS);
+        ticker = link.loop.scheduleWithFixedDelay(
+            () -> Workers.runOrLog(this::ping), period, period, TimeUnit.MICROSECONDS);
     }
 
     /** Begins a gRPC call. {@code end} gets null if it ends well. */
@@ -110,6 +113,9 @@ final class Session {
                 if (window == Integer.MAX_VALUE && ++received % 1024 == 0) call.request(1024);
                 each.accept(Fields.parse(data, Session.this));
             }
+
+            @Override
+            public void onReady() { link.flushSoon(); }
 
             @Override
             public void onClose(Status status, Metadata trailers) {
@@ -198,6 +204,7 @@ final class Session {
     boolean send(Set<Call> queue) {
         if (Clock.now() >= until) ping();
         if (isOver || !isOpen) return false;
+        if (batch.isReady()) unsent = 0;
         var message = new Fields();
         int size = 0;
         for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
@@ -206,9 +213,10 @@ final class Session {
                 call.finish(new OverloadedException("too many calls wait to take or acquire", Retry.SAFE));
                 continue;
             }
-            if (size + call.weight() > MESSAGE_BYTES) break;
+            if (size + call.weight() > MESSAGE_BYTES || unsent > UNSENT_BYTES) break;
             if (weight > UNDER_WAY_BYTES && call.request.session == null) break;
             size += call.weight();
+            unsent += call.bytes().length;
             if (call.waits()) taking += call.weight();
             else weight += call.weight();
             call.session = this;

@@ -34,8 +34,11 @@ final class Values {
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
         .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
     private final Losses losses = new Losses(mapper);
+    /** See {@link Quorate.Builder#earlierForms}. */
+    private final boolean earlier;
 
-    Values() {
+    Values(boolean earlier) {
+        this.earlier = earlier;
         var module = new SimpleModule("quorate") {
             @Override
             public void setupModule(SetupContext context) {
@@ -54,7 +57,7 @@ final class Values {
     /** {@code byBytes}: keys and the like are found by their bytes, so they keep their first form. */
     <T> Codec<T> codec(Type of, boolean byBytes) {
         var type = mapper.constructType(of);
-        var any = byBytes ? mapper.writer().withAttribute(Forms.FIRST, true) : mapper.writer();
+        var any = byBytes || earlier ? mapper.writer().withAttribute(Forms.FIRST, true) : mapper.writer();
         // With writerFor, Jackson would write only what the declared class of each member has.
         var declared = any.forType(type);
         // Members get their type ids only if the writer knows the declared type.
@@ -84,7 +87,7 @@ final class Values {
     }
 
     private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {
-        var out = new Sorting.Output(type, losses.check(value, type));
+        var out = new Sorting.Output(type, losses.check(value, type) || earlier);
         writer.writeValue(out, value);
         return out.toByteArray();
     }
