@@ -123,7 +123,11 @@ async def _addresses(host: str, port: int) -> list[Any]:
         return list(await anyio.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     # The event loop's own threads may all be busy with the program's work, for longer than a lease lasts.
     resolve = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
-    return await anyio.to_thread.run_sync(resolve, abandon_on_cancel=True, limiter=anyio.CapacityLimiter(1))
+    own = anyio.CapacityLimiter(1)
+    try:
+        return await anyio.to_thread.run_sync(resolve, abandon_on_cancel=True, limiter=own)
+    except RuntimeError:  # The process can start no thread. Waiting here risks a lease; failing loses it.
+        return resolve()
 
 
 def _has_own_resolver() -> bool:

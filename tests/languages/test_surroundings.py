@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 import zipfile
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from uuid import uuid4
 
@@ -14,7 +14,7 @@ import pytest
 
 import quorate.blocking
 import quorate.testing
-from tests.helpers.devprocess import ROOT, environment, free_port
+from tests.helpers.devprocess import ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.histories.faults import struck
 from tests.languages.histories.programs import go, needs_go
@@ -91,6 +91,21 @@ def test_a_value_is_found_in_the_form_in_which_another_program_stored_it(cluster
         assert not run(program, "forms", cluster.nodes[0].grpc_address)
         assert dict(client.map("map").items()) == {key: {"name": "bob", "age": 0} for key in "acd"}
         assert list(client.list("list")) == ["no user", {"name": "ann"}]
+
+
+def test_reach_fails_once_the_only_node_is_gone(program):
+    port = free_port(1)
+    with ExitStack() as stack:
+        with Dev("--grpc", str(port), groups=1) as dev:
+            dev.wait_until_ready()
+            process = stack.enter_context(subprocess.Popen(
+                [*program, "reach"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                env=environment(QUORATE_URL=f"quorate+grpc://127.0.0.1:{port}"),
+            ))
+            stack.callback(process.kill)
+            process.stdout.readline()
+        process.stdin.close()
+        assert process.wait(GUARD_S) == 0
 
 
 @contextmanager

@@ -284,7 +284,8 @@ class _Writer:
         fields = self._messages[method.request].fields[1:]
         has_grants = service.target == "HeldTarget" or any(one.type == "held" for one in fields)
         flags = {
-            "reads": any(one.name == "read" for one in fields), "takes": method.kind == "taking",
+            "reads": any(one.name == "read" for one in fields) or method.name == rules.PROBE,
+            "takes": method.kind == "taking", "probes": method.name == rules.PROBE,
             "pulls": method.kind == "pulling", "ends": has_grants and method.name in _ENDING,
             "lists": method.kind == "listing", "byBytes": service.name in rules.BY_BYTES,
         }

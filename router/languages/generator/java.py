@@ -338,7 +338,7 @@ class _Writer:
 
     def request(self, service: Service, method: Method, result: str) -> str:
         fields = self.messages[method.request].fields[1:]
-        is_read = any(one.name == "read" for one in fields)
+        is_read = any(one.name == "read" for one in fields) or method.name == rules.PROBE
         mode = {"taking": "TAKE", "pulling": "PULL", "plain": "READ" if is_read else "WRITE"}.get(
             method.kind, "READ"
         )

@@ -44,6 +44,8 @@ COMPARES: Final = {
 }
 """Methods that look for a value, each with the method that reads the candidates. The service compares bytes,
 and only a client knows that other bytes are the same value of its type. So it looks for these itself."""
+PROBE: Final = "reach"
+"""It only reads, and does not wait for a session that cannot be opened."""
 BY_BYTES: Final = ("Multimap",)
 """Types that tell values apart by their bytes, as all types do with keys."""
 

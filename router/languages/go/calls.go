@@ -32,6 +32,7 @@ type parameter struct {
 type method struct {
 	path                      string
 	reads, takes, pulls, ends bool
+	probes                    bool // It fails rather than wait for a session that cannot be opened.
 	lists, byBytes            bool // The latter: its primitive tells values apart by their bytes.
 	splits, position          int  // The fields of a list that may be divided, and of a watch's position.
 	options                   []parameter
@@ -234,7 +235,7 @@ func (r *request) send(ctx context.Context, data []byte) (s *session, response [
 			}
 		}
 		if len(r.leases) == 0 {
-			if s, err = r.link.await(ctx); err != nil {
+			if s, err = r.link.await(ctx, r.method.probes); err != nil {
 				return nil, nil, err
 			}
 		}

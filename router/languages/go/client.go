@@ -221,13 +221,13 @@ func (l *link) open(ctx context.Context) (*session, error) {
 	return s, nil
 }
 
-// await returns a session that has not failed yet.
-func (l *link) await(ctx context.Context) (*session, *Error) {
+// await returns a session that has not failed yet. With once, it gives up when an attempt to open one fails.
+func (l *link) await(ctx context.Context, once bool) (*session, *Error) {
 	for old := l.latest.Load(); l.ctx.Err() == nil; {
 		a := l.latest.Load()
 		if a.session != nil && a.session.ctx.Err() == nil {
 			return a.session, nil
-		} else if a.refused && a != old { // The files may have changed since the old one.
+		} else if (a.refused || once && a.err != nil) && a != old { // The files may have changed since the old one.
 			return nil, a.err
 		}
 		select {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-var methodClient_Reach = method{path: "/quorate.v1.ClientService/Reach"}
+var methodClient_Reach = method{path: "/quorate.v1.ClientService/Reach", reads: true, probes: true}
 
 // Reach waits until a node is connected.
 //

@@ -60,7 +60,7 @@ func (f *feed) next() (data []byte, err error) {
 }
 
 func (f *feed) begin() (err error) {
-	s, refused := f.link.await(f.ctx)
+	s, refused := f.link.await(f.ctx, false)
 	if refused != nil {
 		return refused
 	}

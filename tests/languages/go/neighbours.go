@@ -3,6 +3,9 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"os"
 	"slices"
 
@@ -31,7 +34,14 @@ func main() {
 	ctx := context.Background()
 	client := must(quorate.Config{Namespace: os.Args[1]}.Connect(ctx, ""))
 	defer client.Close()
-	map[string]func(context.Context, *quorate.Client){"works": works, "forms": forms}[os.Args[1]](ctx, client)
+	all := map[string]func(context.Context, *quorate.Client){"works": works, "forms": forms, "reach": reach}
+	all[os.Args[1]](ctx, client)
+}
+
+func reach(ctx context.Context, client *quorate.Client) {
+	fmt.Println("ready")
+	must(io.ReadAll(os.Stdin))
+	holds(errors.Is(client.Reach(ctx), quorate.ErrUnavailable))
 }
 
 func works(ctx context.Context, client *quorate.Client) {

@@ -68,6 +68,15 @@ public class Neighbours {
         }
     }
 
+    static void reach() throws Exception {
+        try (var client = settings.connect()) {
+            System.out.println("ready");
+            System.in.read();
+            var error = client.async().reach().handle((none, failure) -> failure).join();
+            assert error instanceof UnavailableException;
+        }
+    }
+
     static void context() {
         try (var expired = Context.current().withCancellation()) {
             expired.cancel(null);

@@ -352,6 +352,9 @@ public class ValueRules {
         refuses(new Masked(), type(Masked.class), "value.card");
         refuses(new Stamped(), any, "value.changed");
         refuses(new Box<>(List.of(Status.MISSING, Status.BAD)), any, "its own @JsonValue");
+        refuses(Map.<String, Base>entry("k", new Derived()),
+            new TypeReference<Map.Entry<String, Base>>() {}, "extra");
+        refuses(new com.fasterxml.jackson.databind.node.DecimalNode(BigDecimal.ONE), any, "as a text");
         var defaults = new Defaults();
         defaults.roles = List.of();
         refuses(defaults, type(Defaults.class), "value.roles");

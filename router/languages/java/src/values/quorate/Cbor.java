@@ -33,6 +33,18 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
     /** Bytes that are the same for two values that differ only in their encoding, or in the order of keys. */
     static byte[] normal(byte[] data) { return at(data, 0).stored(true); }
 
+    /** Whether it has a number with tag 4, which Jackson writes for a BigDecimal and Python does not read. */
+    static boolean hasFraction(byte[] data) {
+        for (int at = 0; at + 1 < data.length; at++) {
+            if (data[at] == (byte) 0xc4 && data[at + 1] == (byte) 0x82) return at(data, 0).hasFraction();
+        }
+        return false;
+    }
+
+    private boolean hasFraction() {
+        return kind() == TAG && number == 4 || parts.stream().anyMatch(part -> part.hasFraction());
+    }
+
     private int kind() { return (data[start] & 0xff) >> 5; }
 
     /** The parts of a dict by their keys, or those of a list in the order of Python's sets. */

@@ -24,6 +24,7 @@ import java.util.Calendar;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Deque;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
@@ -96,7 +97,8 @@ final class Losses {
                 }
                 part(part, getter.type(), getter.name());
             }
-            var memberType = Objects.requireNonNullElse(declared.getContentType(), ANY);
+            var memberType = Objects.requireNonNullElse(declared.getContentType(),
+                declared.containedTypeOrUnknown(declared.containedTypeCount() - 1));
             if (shape.isContainer()) members(value, memberType);
             above.pop();
         }
@@ -114,7 +116,7 @@ final class Losses {
         private void members(Object value, JavaType type) throws IOException {
             if (value instanceof Optional<?> it && it.isPresent()) part(it.get(), type, null);
             if (value instanceof AtomicReference<?> it) part(it.get(), type, null);
-            if (value instanceof Map.Entry<?, ?> it) part(it.getValue(), ANY, it.getKey());
+            if (value instanceof Map.Entry<?, ?> it) part(it.getValue(), type, it.getKey());
             if (value instanceof Map<?, ?> map) {
                 for (var entry : map.entrySet()) {
                     checkKey(entry.getKey());
@@ -193,7 +195,6 @@ final class Losses {
 
     private void checkClass(Object value, Shape shape, JavaType declared) throws IOException {
         if (declared.hasRawClass(value.getClass()) || declared.isJavaLangObject()) return;
-        if (shapes.of(declared.getRawClass(), declared).hasTypeId()) return;
         var added = Stream.concat(shape.shown().stream(), shape.hidden().stream())
             .filter(it -> !it.getDeclaringClass().isAssignableFrom(declared.getRawClass())).findFirst();
         var back = added.isEmpty() ? null : readBack(value, declared);
@@ -201,7 +202,7 @@ final class Losses {
         if (shape.hidden().isEmpty() && Arrays.equals(bytes(value), bytes(back))) return;
         throw lost(added.get(), "this field would be lost, since a " + value.getClass().getName()
             + " comes back as a " + back.getClass().getName()
-            + ". Declare the subclass, or use @JsonTypeInfo");
+            + ". Declare the subclass, or use @JsonTypeInfo and list it in @JsonSubTypes");
     }
 
     private void checkFields(Object value, Shape shape, Visit visit) throws IOException {
@@ -264,7 +265,9 @@ final class Losses {
             return ours.size() == theirs.size();
         }
         if (one instanceof Map<?, ?> ours && other instanceof Map<?, ?> theirs) {
-            return theirs.size() <= ours.size()
+            var copies = new HashMap<Object, Object>(theirs); // A sorted map refuses keys of other types.
+            return theirs.size() <= ours.size() && ours.entrySet().stream().allMatch(
+                    it -> !copies.containsKey(it.getKey()) || isAlike(it.getValue(), copies.get(it.getKey())))
                 && theirs.size() >= ours.values().stream().filter(it -> !isEmpty(it)).count();
         }
         boolean isScalar = one instanceof Comparable && (isOfJava(one.getClass()) || one instanceof Enum);

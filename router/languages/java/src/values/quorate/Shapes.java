@@ -64,7 +64,7 @@ final class Shapes {
      * @param others the getters that may show them under another name
      * @param compared the other fields with their getters, unless an annotation says how to store them
      */
-    record Shape(JavaType type, boolean isBean, boolean isContainer, boolean hasTypeId,
+    record Shape(JavaType type, boolean isBean, boolean isContainer,
         boolean hasObjectId, List<Getter> getters, List<Field> shown, List<Field> hidden,
         List<AnnotatedMember> others, Map<Field, AnnotatedMember> compared) {}
 
@@ -152,7 +152,7 @@ final class Shapes {
             if (getter == null) hidden.add(field);
             else if (!hasObjectId && !isShaped(getter)) compared.put(field, getter);
         }
-        return new Shape(type, isBean, isContainer, all.findTypeSerializer(type) != null, hasObjectId,
+        return new Shape(type, isBean, isContainer, hasObjectId,
             getters, shown, hidden, List.copyOf(written.values()), compared);
     }
 

@@ -1334,7 +1334,7 @@ public class Primitives {
          * @param options <code>timeout</code>
          */
         public Step<Void> reach(Option... options) {
-            return new Request(target, "/quorate.v1.ClientService/Reach", Request.Mode.WRITE, options)
+            return new Request(target, "/quorate.v1.ClientService/Reach", Request.Mode.READ, options)
                 .step(in -> null);
         }
 

@@ -1,6 +1,9 @@
 package quorate;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.io.IOException;
+import java.net.URLEncoder;
 import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
@@ -23,6 +26,9 @@ final class Child {
     private boolean isClosed;
 
     Child(String program, String url, String token) {
+        // Java 17 passes variables in the locale's encoding, which may be ASCII.
+        url = Pattern.compile("\\P{ASCII}+").matcher(url)
+            .replaceAll(it -> URLEncoder.encode(it.group(), UTF_8));
         command = new ProcessBuilder(
             program == null ? "quorate" : program, "proxy", "--child", "--listen", "127.0.0.1:0");
         var environment = command.environment();

@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
@@ -36,6 +37,8 @@ final class Link {
     /** Ends when the first session is open, or with the reason why there is none. */
     private final CompletableFuture<Void> connected = new CompletableFuture<>();
     private CompletableFuture<Void> told = CompletableFuture.completedFuture(null);
+    private final Future<?> recovery;
+    private Future<?> opening = CompletableFuture.completedFuture(null);
     private Session session;
     private boolean willFlush;
     private int failures;
@@ -55,6 +58,7 @@ final class Link {
         threads = new Threads(settings.executor);
         loop = threads.loop;
         order = new Order(loop);
+        recovery = loop.scheduleWithFixedDelay(() -> Workers.runOrLog(this::recover), 5, 5, TimeUnit.SECONDS);
         loop.execute(this::open);
         try {
             connected.get();
@@ -80,17 +84,28 @@ final class Link {
     }
 
     private void open() {
-        if (state == Quorate.State.CLOSED) return;
-        CompletableFuture.supplyAsync(() -> endpoints.next(threads), threads.chores).thenAcceptAsync(next -> {
-            if (state == Quorate.State.CLOSED) next.channel().shutdownNow();
+        if (state == Quorate.State.CLOSED || session != null || !opening.isDone()) return;
+        var connection = CompletableFuture.supplyAsync(() -> endpoints.next(threads), threads.chores);
+        opening = connection;
+        connection.thenAcceptAsync(next -> {
+            if (state == Quorate.State.CLOSED || session != null) next.channel().shutdownNow();
             else session = new Session(this, next);
         }, loop).exceptionallyAsync(wrapped -> {
+            if (session != null) return null; // A later attempt has succeeded.
             var error = wrapped.getCause();
             if (error instanceof QuorateException own) failed(own);
             else if (error instanceof Exception) failed(QuorateException.invalid(error.toString()));
             else failed(new UnavailableException(error.toString(), Retry.SAFE)); // Such as a lack of threads.
             return null;
         }, loop);
+    }
+
+    /** Goes on where a lack of heap has ended a task of the loop halfway. */
+    private void recover() {
+        if (session != null && session.isOver) failed(new UnavailableException("no heap", Retry.SAFE));
+        if (hasConnected()) open();
+        willFlush = false;
+        flushSoon();
     }
 
     boolean hasConnected() { return connected.isDone(); }
@@ -127,6 +142,11 @@ final class Link {
         } else if (isRefused && Clock.now() - lostAt > RENEW_MICROS) {
             drain(waiting, call -> call.finish(why.copy()));
             drain(unbegun, feed -> feed.end(why.copy()));
+        }
+        if (!wasOpen && failures % endpoints.count() == 0) { // Each address has failed.
+            var probes = waiting.stream().filter(call -> call.request.path.equals(Quorate.REACH)).toList();
+            probes.forEach(waiting::remove);
+            probes.forEach(call -> call.finish(new UnavailableException(outage, Retry.SAFE)));
         }
         double millis = (25 << Math.min(5, failures++ / endpoints.count())) * (0.5 + Math.random());
         loop.schedule(this::open, (long) millis, TimeUnit.MILLISECONDS);
@@ -187,6 +207,7 @@ final class Link {
 
     void close() {
         CompletableFuture.supplyAsync(() -> {
+            recovery.cancel(false);
             enter(Quorate.State.CLOSED);
             if (session != null && !session.isOver) session.close(closed());
             drain(onGrants, Call::orphaned);

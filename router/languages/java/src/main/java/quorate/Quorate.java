@@ -25,6 +25,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
     /** A time that never ends. */
     public static final Duration FOREVER = ChronoUnit.FOREVER.getDuration();
     static final String TRANSACT = "/quorate.v1.ClientService/Transact";
+    static final String REACH = "/quorate.v1.ClientService/Reach";
 
     /** The state of a client's session. */
     public enum State {

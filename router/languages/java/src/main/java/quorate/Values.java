@@ -89,7 +89,10 @@ final class Values {
     private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {
         var out = new Sorting.Output(type, losses.check(value, type) || earlier);
         writer.writeValue(out, value);
-        return out.toByteArray();
+        byte[] data = out.toByteArray();
+        if (!Cbor.hasFraction(data)) return data;
+        throw new IOException("a serializer, @JsonFormat or JsonNode writes a BigDecimal as a number, which "
+            + "has no stored form. Write it as a text, or as a double");
     }
 
     private static <T> T read(ObjectReader reader, ObjectWriter writer, byte[] data) throws IOException {
