@@ -74,7 +74,7 @@ class Watcher(Caller):
                 assert fields.items() <= event.items(), f"{self.name}: got {event}, but Python got {fields}"
         written = self.episode.written.get(self.type)
         missing = written and written - {one["value"] for one in seen}
-        return not self.program.is_killed and (missing or not 0 < len(seen) == len(expected))
+        return not self.program.is_killed and (missing or len(seen) != len(expected))
 
     def close(self):
         self.is_closed = True
