@@ -43,10 +43,11 @@ _COMPUTE: Final = """\
  * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
  */
 public V compute(%sUnaryOperator<V> function, Option... options) {
-    Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+    long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
     while (true) {
-        var old = entry(%sOption.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+        var old = entry(%sOptions.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
         V value = function.apply(old == null ? null : old.value());
+        var rest = Options.until(deadline, options);
         if (%s) {
             return value;
         }
@@ -55,11 +56,11 @@ public V compute(%sUnaryOperator<V> function, Option... options) {
 """
 _OF_MAPS: Final = _COMPUTE % (
     "K key, ", "key, ",
-    "old == null ? putIfAbsent(key, value, options) : replace(key, value, old.revision(), options)",
+    "old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)",
 )
 BY_HAND: Final = {
     "Map": _OF_MAPS, "SortedMap": _OF_MAPS,
-    "Value": _COMPUTE % ("", "", "replace(value, old == null ? 0 : old.revision(), options)"),
+    "Value": _COMPUTE % ("", "", "replace(value, old == null ? 0 : old.revision(), rest)"),
     "WorkQueue": """\
 /**
  * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost

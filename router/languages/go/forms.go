@@ -21,18 +21,27 @@ type comparison struct {
 	within, key, value int     // The last two are fields of each member of the list within, unless that is 0.
 }
 
-// hasForms reports whether an equal value may be stored with other bytes.
-func hasForms(value any) bool {
+// hasForms reports whether an equal value may be stored with other bytes. A program that reads values as any
+// sees what is stored: null is no zero for it, and 1 is not 1.0.
+func hasForms(value any, isAny bool) bool {
 	switch it := value.(type) {
 	case nil, []byte, Raw:
 		return false
 	case string: // Null is read as the zero value, and a date as its text.
-		return it == "" || date.MatchString(it)
+		return !isAny && (it == "" || date.MatchString(it))
 	case bool, int, int64:
-		return reflect.ValueOf(it).IsZero()
+		return !isAny && reflect.ValueOf(it).IsZero()
+	case float64, []any, map[string]any:
+		return !isAny
 	}
-	return true
+	if !isAny {
+		return true
+	}
+	data, err := Marshal(value)
+	return err == nil && !bytes.Equal(data, normal(reflect.TypeOf(value), Raw{null}))
 }
+
+const null = 0xf6
 
 var date = regexp.MustCompile(`^\d{4}-\d\d-\d\dT`)
 

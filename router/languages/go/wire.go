@@ -70,15 +70,20 @@ func putSeconds(w *writer, n int, it time.Duration) {
 }
 
 // putKey keeps the earlier forms, since an entry is found by the bytes of its key.
-func putKey[K any](w *writer, n int, it K)   { putCBOR(w, n, it, true) }
-func putValue[V any](w *writer, n int, it V) { putCBOR(w, n, it, w.earlier) }
+func putKey[K any](w *writer, n int, it K) { putCBOR(w, n, it, true) }
 
-func putCBOR(w *writer, n int, it any, earlier bool) {
-	data, err := marshal(it, earlier)
-	if w.fail(err); w.types != nil && hasForms(it) {
+func putValue[V any](w *writer, n int, it V) {
+	data := putCBOR(w, n, it, w.earlier)
+	if _, isAny := any(new(V)).(*any); w.types != nil && hasForms(it, isAny) {
 		w.types[string(data)] = reflect.TypeOf(it)
 	}
+}
+
+func putCBOR(w *writer, n int, it any, earlier bool) Raw {
+	data, err := marshal(it, earlier)
+	w.fail(err)
 	putBytes(w, n, data)
+	return data
 }
 
 // putHeld writes 0, which no grant has, for one of an ended session: its id means another in the next.

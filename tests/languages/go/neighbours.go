@@ -63,6 +63,7 @@ func forms(ctx context.Context, client *quorate.Client) {
 	value := quorate.ValueOf[User](client, "value")
 	list, kv := quorate.ListOf[User](client, "list"), quorate.KVOf[string, User](client, "kv")
 	texts := quorate.MapOf[string, string](client, "plain")
+	anything := quorate.MapOf[string, any](client, "plain")
 	index, _, err := list.Index(ctx, ann, quorate.WithStart(1))
 	checks := []quorate.Check[string, User]{{Key: "a", Value: &ann}, {Key: "b", Value: &ann}}
 	holds(
@@ -71,6 +72,8 @@ func forms(ctx context.Context, client *quorate.Client) {
 		!must(users.Remove(ctx, "c", quorate.WithValue(ann), quorate.WithRevision(1))),
 		client.Transact(ctx, users.Step().Put("d", bob), users.Step().CompareAndSet("c", ann, bob)) == nil,
 		must(value.CompareAndSet(ctx, ann, bob)), must(index, err) == 2, must(list.Remove(ctx, ann)),
+		!must(anything.CompareAndSet(ctx, "null", false, 1)),
+		!must(anything.CompareAndSet(ctx, "null", User{}, 1)),
 		must(quorate.MapOf[string, int](client, "plain").CompareAndSet(ctx, "null", 0, 1)),
 		must(texts.CompareAndSet(ctx, "date", "2030-01-02T00:00:00Z", "")),
 		must(kv.Transact(ctx, checks, nil, nil)).Held,

@@ -56,6 +56,10 @@ public class Scenarios {
         assert client.lock("report").holder().isEmpty();
         assert users.compute("alice", old -> new User("alice", old.age + 1, old.tags)).age == 4;
         fails(InvalidArgumentException.class, () -> users.get("alice", Option.ttl(Quorate.FOREVER)));
+        fails(TimedOutException.class, () -> users.compute("alice", old -> {
+            users.put("alice", old); // So it never succeeds.
+            return old;
+        }, BRIEFLY));
         var jobs = client.together("a").workQueue("jobs", new TypeReference<List<User>>() {});
         jobs.submitMany(List.of(List.of(alice), List.of()));
         var task = jobs.take();

@@ -68,6 +68,9 @@ public class ValueRules {
         public void setStatus(String given) { status = given; changed = Instant.now(); }
     }
 
+    @JsonInclude(JsonInclude.Include.NON_NULL)
+    static class Formatted { @JsonFormat(pattern = "yyyyMMdd") public LocalDate due = LocalDate.EPOCH; }
+
     static class Masked {
         private String card = "123456789";
 
@@ -355,6 +358,9 @@ public class ValueRules {
         refuses(Map.<String, Base>entry("k", new Derived()),
             new TypeReference<Map.Entry<String, Base>>() {}, "extra");
         refuses(new com.fasterxml.jackson.databind.node.DecimalNode(BigDecimal.ONE), any, "as a text");
+        var formatted = new Formatted();
+        formatted.due = null;
+        refuses(formatted, any, "value.due");
         var defaults = new Defaults();
         defaults.roles = List.of();
         refuses(defaults, type(Defaults.class), "value.roles");

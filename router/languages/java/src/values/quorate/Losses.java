@@ -237,6 +237,7 @@ final class Losses {
         for (var each : shape.compared().entrySet()) {
             var getter = each.getValue();
             Object content = get(each.getKey(), value), copy = get(each.getKey(), back);
+            if (content != null && Shapes.isShaped(getter)) continue;
             var shown = getter.getValue(value);
             boolean isMasked = (!isPlain(content) || content instanceof byte[])
                 && !isSame(content, shown, LEVELS_COMPARED) && !isSame(content, copy, LEVELS_COMPARED);

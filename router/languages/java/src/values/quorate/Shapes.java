@@ -62,7 +62,7 @@ final class Shapes {
      *
      * @param hidden the fields that no getter of the same name shows
      * @param others the getters that may show them under another name
-     * @param compared the other fields with their getters, unless an annotation says how to store them
+     * @param compared the other fields with their getters
      */
     record Shape(JavaType type, boolean isBean, boolean isContainer,
         boolean hasObjectId, List<Getter> getters, List<Field> shown, List<Field> hidden,
@@ -150,13 +150,14 @@ final class Shapes {
             if (getter != null) shown.add(field);
             if (decided.contains(stem(field.getName())) || isIgnoredType(field)) continue;
             if (getter == null) hidden.add(field);
-            else if (!hasObjectId && !isShaped(getter)) compared.put(field, getter);
+            else if (!hasObjectId) compared.put(field, getter);
         }
         return new Shape(type, isBean, isContainer, hasObjectId,
             getters, shown, hidden, List.copyOf(written.values()), compared);
     }
 
-    private static boolean isShaped(AnnotatedMember getter) {
+    /** Whether an annotation says how to store what the getter returns. */
+    static boolean isShaped(AnnotatedMember getter) {
         return SHAPED.stream().anyMatch(getter::hasAnnotation) || getter.hasAnnotation(JsonFormat.class)
             || getter.hasAnnotation(JsonDeserialize.class) || getter.hasAnnotation(JsonUnwrapped.class);
     }

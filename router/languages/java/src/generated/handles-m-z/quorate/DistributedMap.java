@@ -397,11 +397,12 @@ public final class DistributedMap<K, V> {
      * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
      */
     public V compute(K key, UnaryOperator<V> function, Option... options) {
-        Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+        long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
         while (true) {
-            var old = entry(key, Option.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+            var old = entry(key, Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
             V value = function.apply(old == null ? null : old.value());
-            if (old == null ? putIfAbsent(key, value, options) : replace(key, value, old.revision(), options)) {
+            var rest = Options.until(deadline, options);
+            if (old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)) {
                 return value;
             }
         }

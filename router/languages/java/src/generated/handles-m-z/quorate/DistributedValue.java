@@ -162,11 +162,12 @@ public final class DistributedValue<V> {
      * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
      */
     public V compute(UnaryOperator<V> function, Option... options) {
-        Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+        long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
         while (true) {
-            var old = entry(Option.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+            var old = entry(Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
             V value = function.apply(old == null ? null : old.value());
-            if (replace(value, old == null ? 0 : old.revision(), options)) {
+            var rest = Options.until(deadline, options);
+            if (replace(value, old == null ? 0 : old.revision(), rest)) {
                 return value;
             }
         }

@@ -1,5 +1,8 @@
 package quorate;
 
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
 
@@ -25,6 +28,15 @@ final class Options {
                 "the option " + name + " of " + method + " cannot be a " + value.getClass().getSimpleName());
         }
         return (T) value;
+    }
+
+    /** The options with the time that is left, for one of several calls that share a limit. */
+    static Option[] until(long deadline, Option... options) {
+        long left = deadline - Clock.now();
+        if (left <= 0) throw QuorateException.timedOut();
+        var all = Arrays.copyOf(options, options.length + 1);
+        all[options.length] = Option.timeout(Duration.of(left, ChronoUnit.MICROS));
+        return all;
     }
 
     <T> T allTaken(T result) {
