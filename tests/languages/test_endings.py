@@ -57,7 +57,7 @@ TABLE = {
     },
 }
 """By the state of the service, the mishaps that one client meets in turn, and how each kind of call ends."""
-SESSION_S = {"well": 60, "failing": 3}
+SESSION_S = {"well": 60, "failing": 5}
 
 
 def allowed(row, kind, language, form):

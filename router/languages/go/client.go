@@ -138,7 +138,8 @@ func (h *Client) Together(key string) *Client {
 	return &Client{handle{link: h.link, given: []Option{WithTogether(key)}}}
 }
 
-// State returns the state as of the latest ping.
+// State returns the state as of the latest ping. So a new client may be Suspended for a second.
+// [Client.Reach] asks the cluster itself.
 func (h *Client) State() State {
 	s := h.link.latest.Load().session
 	if h.link.ctx.Err() != nil {

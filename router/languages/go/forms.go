@@ -25,8 +25,10 @@ type comparison struct {
 // sees what is stored: null is no zero for it, and 1 is not 1.0.
 func hasForms(value any, isAny bool) bool {
 	switch it := value.(type) {
-	case nil, []byte, Raw:
+	case nil, Raw:
 		return false
+	case []byte:
+		return !isAny && len(it) == 0
 	case string: // Null is read as the zero value, and a date as its text.
 		return !isAny && (it == "" || date.MatchString(it))
 	case bool, int, int64:

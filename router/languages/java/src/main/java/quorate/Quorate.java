@@ -55,7 +55,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
     /** For a client with other settings. */
     public static Builder builder() { return new Builder(); }
 
-    /** The session's state. Only {@link Held#isValid} says whether a grant may be used. */
+    /**
+     * The session's state as of the latest ping, so a new client may be SUSPENDED for a second.
+     * {@link #reach} asks the cluster itself. Only {@link Held#isValid} says whether a grant may be used.
+     */
     public State state() { return link.state; }
 
     /** Tells the listener of each later state, in order, on another thread. */

@@ -30,7 +30,7 @@ final class Session {
     static final int MESSAGE_BYTES = 2 << 20;
     private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
     /** gRPC keeps what it cannot send yet in direct memory, of which a process may have only 10 MB. */
-    private static final int UNSENT_BYTES = 1 << 20;
+    private static final int UNSENT_BYTES = 2 << 20;
     private static final long OPENING_MICROS = 5_000_000;
     /** A balancer that picks one of two nodes at random passes them once in 256 times. */
     private static final int PROBES = 8;
