@@ -71,6 +71,8 @@ public class ValueRules {
     @JsonInclude(JsonInclude.Include.NON_NULL)
     static class Formatted { @JsonFormat(pattern = "yyyyMMdd") public LocalDate due = LocalDate.EPOCH; }
 
+    record Lazy(@JsonIgnoreProperties({"hibernateLazyInitializer", "handler"}) Base base) {}
+
     static class Masked {
         private String card = "123456789";
 
@@ -361,6 +363,11 @@ public class ValueRules {
         var formatted = new Formatted();
         formatted.due = null;
         refuses(formatted, any, "value.due");
+        refuses(new Lazy(new Derived()), type(Lazy.class), "value.base.extra");
+        refuses(List.of(Map.entry(new Point(1, 2), 1)), any, "a key of the class Point");
+        var scales = new java.util.TreeSet<BigDecimal>(java.util.Comparator.comparing(BigDecimal::scale));
+        scales.addAll(List.of(new BigDecimal("1.0"), new BigDecimal("1.00")));
+        refuses(scales, new TypeReference<java.util.TreeSet<BigDecimal>>() {}, "other members");
         var defaults = new Defaults();
         defaults.roles = List.of();
         refuses(defaults, type(Defaults.class), "value.roles");

@@ -34,6 +34,8 @@ import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.SortedMap;
+import java.util.SortedSet;
 import java.util.TimeZone;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
@@ -66,8 +68,8 @@ final class Losses {
     }
 
     private static boolean isPlain(Object value) {
-        return value == null || value instanceof String || value instanceof Number || value instanceof Boolean
-            || value instanceof Enum || value instanceof byte[];
+        return value == null || value instanceof String || value instanceof Boolean || value instanceof Enum
+            || value instanceof byte[] || value instanceof Number && isOfJava(value.getClass());
     }
 
     private final class Visit {
@@ -99,6 +101,7 @@ final class Losses {
             }
             var memberType = Objects.requireNonNullElse(declared.getContentType(),
                 declared.containedTypeOrUnknown(declared.containedTypeCount() - 1));
+            if (shape.isContainer() && isDeclared) checkSize(value, declared);
             if (shape.isContainer()) members(value, memberType);
             above.pop();
         }
@@ -116,7 +119,10 @@ final class Losses {
         private void members(Object value, JavaType type) throws IOException {
             if (value instanceof Optional<?> it && it.isPresent()) part(it.get(), type, null);
             if (value instanceof AtomicReference<?> it) part(it.get(), type, null);
-            if (value instanceof Map.Entry<?, ?> it) part(it.getValue(), type, it.getKey());
+            if (value instanceof Map.Entry<?, ?> it) {
+                checkKey(it.getKey());
+                part(it.getValue(), type, it.getKey());
+            }
             if (value instanceof Map<?, ?> map) {
                 for (var entry : map.entrySet()) {
                     checkKey(entry.getKey());
@@ -151,6 +157,10 @@ final class Losses {
     }
 
     private void checkScalar(Object value) throws IOException {
+        if (value instanceof Number && value.toString().startsWith(value.getClass().getName() + "@")
+            && Arrays.equals(bytes(value), bytes(value.toString()))) {
+            throw lost(null, "a Number of the program's own is stored as its toString. Give it that method");
+        }
         if (value instanceof Properties it && !it.keySet().containsAll(it.stringPropertyNames())) {
             throw lost(null, "the defaults of Properties would be lost. Copy them into it");
         }
@@ -165,6 +175,15 @@ final class Losses {
         if (value instanceof Pattern it && it.flags() != Pattern.compile(it.pattern()).flags()) {
             throw lost(null, "the flags of a Pattern would be lost. Write them into its text, as in (?i)");
         }
+    }
+
+    /** A collection comes back without its comparator or capacity, and may then keep fewer members. */
+    private void checkSize(Object value, JavaType type) throws IOException {
+        boolean isSorted = value instanceof SortedSet || value instanceof SortedMap;
+        var back = isSorted || !isOfJava(value.getClass()) ? readBack(value, type) : null;
+        if (back == null || isAlike(value, back)) return;
+        throw lost(null, "this " + value.getClass().getName() + " would come back with other members. "
+            + "Declare it as a List or a LinkedHashMap");
     }
 
     private void checkEnum(Object value) throws IOException {
@@ -190,7 +209,7 @@ final class Losses {
             : !text.startsWith(name + "[") && !text.startsWith(key.getClass().getName() + "@");
         if (isKept) return;
         throw lost(null, "a key of the class " + name + " has no form as a text. Give the class "
-            + "@JsonValue and @JsonCreator, or store a list of pairs");
+            + "@JsonValue and @JsonCreator, or store a list of records");
     }
 
     private void checkClass(Object value, Shape shape, JavaType declared) throws IOException {
@@ -217,7 +236,8 @@ final class Losses {
             throw lost(null, "the contents of a " + type.getName() + " would be lost. Store another type, or "
                 + "add a serializer with Builder.jackson");
         }
-        if (shape.hidden().isEmpty() && shape.compared().isEmpty()) return;
+        // A wrapper like Optional may have its form only as the field of an object.
+        if (shape.type().isReferenceType() || shape.hidden().isEmpty() && shape.compared().isEmpty()) return;
         var back = readBack(value, shape.type());
         if (type.isInstance(back)) checkGetters(value, back, shape);
         // A class with @JsonValue has chosen its form. Only a copy that differs speaks against it.

@@ -15,6 +15,7 @@ import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonDeserializer;
 import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.annotation.JsonDeserialize;
@@ -49,8 +50,9 @@ final class Shapes {
         JsonProperty.class, JsonBackReference.class, JacksonInject.class);
     /** With one of these, it has decided what is stored of the field's value. */
     private static final List<Class<? extends Annotation>> SHAPED = List.of(JsonSerialize.class,
-        JsonIgnoreProperties.class, JsonIncludeProperties.class, JsonIdentityReference.class,
-        JsonFilter.class);
+        JsonIncludeProperties.class, JsonIdentityReference.class, JsonFilter.class);
+    /** Programs with Hibernate ignore these everywhere. They are no contents. */
+    private static final Set<String> OF_PROXIES = Set.of("hibernateLazyInitializer", "handler");
     private final ObjectMapper mapper;
     private final Map<JavaType, Shape> shapes = new ConcurrentHashMap<>();
     private final Map<Class<?>, Shape> plainShapes = new ConcurrentHashMap<>();
@@ -136,9 +138,8 @@ final class Shapes {
                 written.put(property.getInternalName(), member);
                 hasObjectId |= member.hasAnnotation(JsonIdentityInfo.class);
                 if (member.getRawType().isPrimitive() || member.getRawType() == String.class) continue;
-                if (SHAPED.stream().anyMatch(member::hasAnnotation)) continue;
-                boolean findsClass =
-                    member.hasAnnotation(JsonTypeInfo.class) || member.hasAnnotation(JsonDeserialize.class);
+                if (hidesParts(member)) continue;
+                boolean findsClass = member.hasAnnotation(JsonTypeInfo.class) || namesClass(member);
                 getters.add(new Getter(property.getName(), member, findsClass ? ANY : member.getType()));
             }
         }
@@ -150,16 +151,30 @@ final class Shapes {
             if (getter != null) shown.add(field);
             if (decided.contains(stem(field.getName())) || isIgnoredType(field)) continue;
             if (getter == null) hidden.add(field);
-            else if (!hasObjectId) compared.put(field, getter);
+            else if (!hasObjectId && !getter.hasAnnotation(JsonUnwrapped.class)) compared.put(field, getter);
         }
         return new Shape(type, isBean, isContainer, hasObjectId,
             getters, shown, hidden, List.copyOf(written.values()), compared);
     }
 
+    /** Whether an annotation may leave out parts of the getter's result. */
+    private static boolean hidesParts(AnnotatedMember getter) {
+        var ignored = getter.getAnnotation(JsonIgnoreProperties.class);
+        return SHAPED.stream().anyMatch(getter::hasAnnotation)
+            || ignored != null && !OF_PROXIES.containsAll(List.of(ignored.value()));
+    }
+
+    /** Whether an annotation may choose the class of the result, or of its members. */
+    private static boolean namesClass(AnnotatedMember getter) {
+        var how = getter.getAnnotation(JsonDeserialize.class);
+        return how != null && !(getter.getType().isContainerType() && how.as() != Void.class
+            && how.contentAs() == Void.class && how.contentUsing() == JsonDeserializer.None.class);
+    }
+
     /** Whether an annotation says how to store what the getter returns. */
     static boolean isShaped(AnnotatedMember getter) {
-        return SHAPED.stream().anyMatch(getter::hasAnnotation) || getter.hasAnnotation(JsonFormat.class)
-            || getter.hasAnnotation(JsonDeserialize.class) || getter.hasAnnotation(JsonUnwrapped.class);
+        return hidesParts(getter) || getter.hasAnnotation(JsonFormat.class)
+            || getter.hasAnnotation(JsonDeserialize.class);
     }
 
     /**
