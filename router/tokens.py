@@ -38,9 +38,12 @@ _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
 _PASSWORD: Final = re.compile(
-    r"(postgres[\w+]{0,16}://?[^\s:/@]{0,63}:)(?!PASSWORD@)\S{1,200}(?=@)|(\bpassword=)[^\s&]+", re.I
+    r"(postgres[\w+]{0,16}:/{1,2}+)(?!USER:PASSWORD@|db/app$)(?:.{0,200}@)?.*?(?=['\"](?:[;:,)\s]|$)|: |$)"
+    r"|(\bpassword=)\S+",
+    re.IGNORECASE | re.MULTILINE,
 )
-"""The password in the URL of a database, also one that was read as a path, or in a list of parameters."""
+"""The URL of a database, also one that was read as a path, or the password in a list of parameters. Any part
+of a misspelt URL may be the password, even behind a space. The examples in messages stay."""
 
 
 def without_secrets(text: str) -> str:
@@ -49,7 +52,7 @@ def without_secrets(text: str) -> str:
 
 
 def without_passwords(text: str) -> str:
-    """The text without the password in the URL of a database, which may have been typed anywhere."""
+    """The text without the URL of a database, which may have been typed anywhere."""
     return _PASSWORD.sub("\\1\\2…", text)
 
 

@@ -111,7 +111,7 @@ def parser() -> argparse.ArgumentParser:
 
     one = command("bound", "compare the journal's size with its bound, also during pg_dump", run_bound)
     option(one, "--minutes", "start no dump later, once each kind had one", type=minutes, default=10)
-    option(one, "--dumps", "their kinds", default=",".join(bound.PHASES), metavar="NAME,…",
+    option(one, "--dumps", f"of {', '.join(bound.PHASES)}", default=bound.USUAL, metavar="NAME,…",
            type=partial(listed, known=list(bound.PHASES), what="kind of dump"))
     option(one, "--store", "MiB of entries", type=number, default=32)
     option(one, "--value-bytes", "size of a value", type=_value_bytes, default=32 << 10)

@@ -19,7 +19,8 @@ from quorate.bench.postgres.server import Postgres
 from quorate.bench.postgres.site import QUICK, some_ports
 from quorate.bench.postgres.writing import Writes, check_cluster
 from quorate.router.client.client import connect
-from quorate.shards.monitoring.database import journal_bound
+from quorate.shards.database.growth import Growth, journal_bound
+from quorate.shards.database.steps import RECORD_BYTES
 
 MIB: Final = 1 << 20
 GROUPS: Final = 2
@@ -28,10 +29,10 @@ GAP_S: Final = 2.0
 """Between dumps that start often."""
 TURN_S: Final = 600.0
 """A journal that does not turn for this time is stuck."""
-_SIZE: Final = b"""
-SELECT sum(pg_total_relation_size(inhrelid)), count(*),
-    (SELECT base FROM quorate.journal ORDER BY seq DESC LIMIT 1)
-FROM pg_inherits WHERE inhparent = 'quorate.journal'::regclass
+_SIZE: Final = f"""
+SELECT pg_total_relation_size('quorate.journal'), max(seq), max(base),
+    sum(octet_length(body) + {RECORD_BYTES}) FILTER (WHERE seq > {{seq}})
+FROM quorate.journal WHERE seq >= {{seq}}
 """
 
 
@@ -40,11 +41,15 @@ class Dumps(NamedTuple):
 
     repeats: int
     turns: int
-    """Each dump holds its locks while the journal turns so often."""
+    """Each dump keeps its snapshot while the journal turns so often."""
     jobs: int = 1
 
 
-PHASES: Final = {"slow": Dumps(1, 5), "parallel": Dumps(1, 5, jobs=3), "often": Dumps(8, 1)}
+PHASES: Final = {
+    "none": Dumps(0, 0), "slow": Dumps(1, 5), "parallel": Dumps(1, 5, jobs=3), "often": Dumps(8, 1),
+    "long": Dumps(1, 60),
+}
+USUAL: Final = "slow,parallel,often"
 QUIET_TURNS: Final = 3
 
 
@@ -52,8 +57,11 @@ class Sample(NamedTuple):
     """The journal at one moment."""
 
     size: int
-    parts: int
     store_bytes: int
+    recent_bytes: int
+    """See :func:`journal_bound`."""
+    dumped_bytes: int
+    """The most that has entered the journal during a dump so far."""
 
 
 class _Gauge:
@@ -68,6 +76,15 @@ class _Gauge:
         self._ended: Future[None] = Future()
         self.turns = 0
         """How often a new copy of the store has become whole."""
+        self.entered_bytes = 0
+        self._dumped_bytes = 0
+        self._dump_began: int | None = None
+
+    @contextmanager
+    def counting_for_a_dump(self) -> Iterator[None]:
+        self._dump_began = self.entered_bytes
+        yield
+        self._dump_began = None
 
     @contextmanager
     def running(self) -> Iterator[_Gauge]:
@@ -82,15 +99,20 @@ class _Gauge:
     async def _run(self) -> None:
         from quorate.shards.database.connection import Connection  # It needs the extra ``postgres``.
 
-        former, store_bytes = 1, 0
+        former, seq, store_bytes, growth = 1, 0, 0, Growth()
         with closing(Connection(self._server.url, TURN_S)) as database:
             async with connect(self._url) as client:
                 while not self._is_over.is_set():
-                    size, parts, base = map(int, (await trio.to_thread.run_sync(database.run, _SIZE))[0])
+                    [row] = await trio.to_thread.run_sync(database.run, _SIZE.format(seq=seq).encode())
+                    size, seq, base, entered = (int(one or 0) for one in row)
+                    self.entered_bytes += entered
+                    growth.note(round(1000 * time.monotonic()), self.entered_bytes, size)
+                    if (began := self._dump_began) is not None:
+                        self._dumped_bytes = max(self._dumped_bytes, self.entered_bytes - began)
                     if base != former:
                         with trio.fail_after(TURN_S):
                             store_bytes = (await client.status())["database"]["copy_bytes"]
-                    self._samples.append(Sample(size, parts, store_bytes))
+                    self._samples.append(Sample(size, store_bytes, growth.recent_bytes, self._dumped_bytes))
                     self.turns += base != former
                     former = base
                     await trio.sleep(SAMPLE_S)
@@ -122,7 +144,7 @@ class Peak(NamedTuple):
     @property
     def bound(self) -> int:
         """What ``docs/postgres.md`` states."""
-        return journal_bound(self.sample.store_bytes) * (2 if self.phase in PHASES else 1)
+        return journal_bound(self.sample.store_bytes, self.sample.recent_bytes) + self.sample.dumped_bytes
 
     @property
     def share(self) -> float:
@@ -130,10 +152,11 @@ class Peak(NamedTuple):
         return self.sample.size / self.bound
 
     def __str__(self) -> str:
-        size, parts, store_bytes = self.sample
+        size, store_bytes, recent_bytes, dumped_bytes = self.sample
         return (
             f"{self.phase:>8}: journal {size / MIB:5.0f} MiB, bound {self.bound / MIB:5.0f} MiB "
-            f"({self.share:4.0%}), store {store_bytes / MIB:4.0f} MiB, up to {parts} parts"
+            f"({self.share:4.0%}), store {store_bytes / MIB:4.0f} MiB, {recent_bytes / MIB:5.0f} MiB "
+            f"in three minutes, {dumped_bytes / MIB:5.0f} MiB during a dump"
         )
 
 
@@ -167,7 +190,7 @@ def measure(
                 if at >= len(phases) and time.monotonic() >= began + seconds:
                     break
                 dumps = list(_dump(server, PHASES[name], writes, gauge))
-                gauge.wait_for_turns(2)  # The second has begun after the last dump, and frees its parts.
+                gauge.wait_for_turns(2)
                 end_phase(name)
                 turns = gauge.turns
                 for path, acknowledged in dumps:
@@ -190,7 +213,7 @@ def _dump(
     """Makes the dumps of a phase. Yields each, with the writes that it must have."""
     for number in range(dumps.repeats):
         acknowledged = writes.acknowledged.copy()
-        with a_slow_dump(server, f"dump-{number}", dumps.jobs) as path:
+        with gauge.counting_for_a_dump(), a_slow_dump(server, f"dump-{number}", dumps.jobs) as path:
             gauge.wait_for_turns(dumps.turns)
         yield path, acknowledged
         time.sleep(GAP_S)

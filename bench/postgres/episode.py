@@ -6,7 +6,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -15,7 +15,8 @@ from typing import Final
 
 import trio
 
-from quorate.bench.postgres.faults import REPAIR, TAKEOVER, Fault, Theme, async_failover
+from quorate.bench.postgres.faults import OF_THE_SERVER, REPAIR, TAKEOVER, Fault, Theme, async_failover
+from quorate.bench.postgres.neighbours import Neighbours
 from quorate.bench.postgres.server import OWNER
 from quorate.bench.postgres.site import COUNT, WAIT_S, Site
 from quorate.bench.postgres.writing import Writes, check_cluster
@@ -61,8 +62,11 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
             for number in range(COUNT):
                 site.start(number)
             site.settle()
+            neighbours = stack.enter_context(closing(Neighbours(site.free_port)))
             with Writes(site.processes.url, *STEADY).running() as writes:
-                trio.run(_Episode(site, writes, Random(seed), result).run, theme, workloads, seconds, folder)
+                episode = _Episode(site, neighbours, writes, Random(seed), result)
+                trio.run(episode.run, theme, workloads, seconds, folder)
+            result.counts["orders of neighbours"] += neighbours.finish()
             check_cluster(site.processes.url, writes.acknowledged)
             result.counts["takeovers"] = len(site.logged(TAKEOVER)) - 1
             result.counts["records sent again"] = sum(map(int, site.logged(REPAIR)))
@@ -91,8 +95,11 @@ def _judge(result: Result, workloads: Sequence[str], folder: Path) -> None:
 
 
 class _Episode:
-    def __init__(self, site: Site, writes: Writes, random: Random, result: Result) -> None:
+    def __init__(
+        self, site: Site, neighbours: Neighbours, writes: Writes, random: Random, result: Result
+    ) -> None:
         self._site: Final = site
+        self._neighbours: Final = neighbours
         self._writes: Final = writes
         self._random: Final = random
         self._result: Final = result
@@ -113,6 +120,11 @@ class _Episode:
         self._result.problems += [f"a call never ends: {call}" for call in answer["hung"]]
 
     async def _inject(self, fault: Fault, active: int, folder: Path) -> None:
+        if fault in OF_THE_SERVER:
+            orders = await trio.to_thread.run_sync(self._neighbours.finish)
+            self._result.counts["orders of neighbours"] += orders
+        else:
+            await trio.to_thread.run_sync(self._neighbours.begin, self._site.server)
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         async with await trio.open_file(folder / "faults.log", "a") as log:
             await log.write(f"{now} {fault.__name__} while p{active} is active\n")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from collections.abc import Callable
 from random import Random
 from typing import Final, NamedTuple
 
+import quorate.blocking
 from quorate.bench.postgres.site import Site, wait_until
 
 TAKEOVER: Final = r"this process is active"
@@ -123,6 +125,20 @@ def kill_pooler(site: Site, random: Random, active: int) -> None:
     site.pooler.start()
 
 
+def churn(site: Site, random: Random, active: int) -> None:
+    """Writes until the journal has deleted all records that it has now, and vacuums it."""
+    newest = site.server.sql("SELECT max(seq) FROM quorate.journal")
+    with quorate.blocking.connect(site.processes.url) as client:
+
+        def is_deleted() -> bool:
+            for _ in range(5):
+                client.value("churn").set(os.urandom(1_000_000))
+            return site.server.sql(f"SELECT min(seq) > {newest} FROM quorate.journal") == "t"
+
+        wait_until(is_deleted, "the journal has deleted its records")
+    site.server.sql("VACUUM quorate.journal, quorate.processes")
+
+
 Fault = Callable[[Site, Random, int], None]
 """The number is that of the active process. Raises RuntimeError."""
 
@@ -136,6 +152,8 @@ class Theme(NamedTuple):
     is_pooled: bool = False
 
 
+OF_THE_SERVER: Final = (crash, sync_failover, async_failover)
+"""These disturb the neighbours by themselves."""
 _OF_PROCESSES: Final = (kill, term, freeze, drop, black_hole, lost_answers)
 THEMES: Final = {
     "kill": Theme((kill,)),
@@ -144,9 +162,10 @@ THEMES: Final = {
     "drop": Theme((drop,)),
     "black-hole": Theme((black_hole,)),
     "lost-answers": Theme((lost_answers,)),
+    "churn": Theme((churn,)),
     "pgbouncer": Theme((*_OF_PROCESSES, crash, kill_pooler), is_pooled=True),
     "crash": Theme((crash,)),
     "sync-failover": Theme((sync_failover,), ("--database-failover", "lossless")),
     "async-failover": Theme((async_failover,)),
-    "mixed": Theme((*_OF_PROCESSES, crash, async_failover)),
+    "mixed": Theme((*_OF_PROCESSES, churn, crash, async_failover)),
 }

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.nodes.process import START_SECONDS, NodeProcess
+from quorate.bench.runs.scratch import CODE
 
 _PAUSE_S: Final = 0.02
 
@@ -29,13 +30,15 @@ class Processes:
         """For clients."""
         return f"quorate://{','.join(self.addresses)}"
 
-    def launch(self, number: int, *options: str, database: str | None = None) -> NodeProcess:
-        """Starts a process, and does not wait for it."""
+    def launch(
+        self, number: int, *options: str, database: str | None = None, code: Path = CODE
+    ) -> NodeProcess:
+        """Starts a process, and does not wait for it. ``code``: the packages of another release."""
         arguments: Sequence[str] = [
             "--database", database or self.database, "--name", f"p{number}",
             "--listen", self.addresses[number], *self._options, *options,
         ]
-        process = NodeProcess(arguments, self.folder / f"p{number}.log", log_level="info")
+        process = NodeProcess(arguments, self.folder / f"p{number}.log", log_level="info", code=code)
         self.running[number] = process
         return process
 

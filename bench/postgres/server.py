@@ -117,7 +117,7 @@ class Postgres:
         """Runs one of PostgreSQL's programs, and returns its output. Raises RuntimeError."""
         done = subprocess.run(
             [str(self.bin / program), *arguments], input=stdin, capture_output=True, text=True, check=False,
-            cwd=self.folder, env=_environment(), **unprivileged(),
+            cwd=self.folder, env=without_variables(), **unprivileged(),
         )
         if done.returncode:
             raise RuntimeError(f"{program} failed: {done.stderr.strip()}")
@@ -138,7 +138,7 @@ class Postgres:
         with (self.folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
                 [str(self.bin / "postgres"), "-D", str(self.data), *options], stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, cwd=self.folder, env=_environment(), **unprivileged(),
+                stdout=log, stderr=log, cwd=self.folder, env=without_variables(), **unprivileged(),
             )
         self._watcher = end_with_this_process(self.process, self.folder)
         deadline = time.monotonic() + START_S
@@ -156,7 +156,7 @@ class Postgres:
 
     def _answers(self) -> bool:
         ready = [str(self.bin / "pg_isready"), *self.as_superuser, "-q"]
-        return subprocess.run(ready, check=False, env=_environment()).returncode == 0
+        return subprocess.run(ready, check=False, env=without_variables()).returncode == 0
 
     def said(self) -> str:
         """The server's log."""
@@ -185,6 +185,6 @@ def url_of(*ports: int) -> str:
     return f"postgresql://{OWNER}:{PASSWORD}@{hosts}/{OWNER}"
 
 
-def _environment() -> dict[str, str]:
-    """Without the user's own ``PG*`` variables."""
+def without_variables() -> dict[str, str]:
+    """The environment without the user's own ``PG*`` variables."""
     return {name: value for name, value in os.environ.items() if not name.startswith("PG")}

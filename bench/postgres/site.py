@@ -72,10 +72,12 @@ class Site:
         self._stack: Final = stack
         self._folder: Final = folder
         port = stack.enter_context(some_ports())
-        settings: Mapping[str, str] = {**QUICK, "wal_keep_size": "512MB"}
+        settings: Mapping[str, str] = {**QUICK, "wal_keep_size": "512MB", "wal_level": "logical"}
         self.server = stack.enter_context(closing(Postgres(port + COUNT, settings)))
         stack.callback(self._keep_log)
         self._spare_port = port + COUNT + 1
+        self.free_port: Final = port + COUNT + 3
+        """The first of two."""
         self.pooler: Final = Pooler(self.server, port + COUNT + 2) if is_pooled else None
         if self.pooler is not None:
             stack.callback(self.pooler.close)

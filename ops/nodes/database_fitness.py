@@ -24,6 +24,7 @@ RATE_WEAK: Final = 10.0
 RATE_UNFIT: Final = 1.0
 SETTINGS: Final = (
     "server_version", "fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names",
+    "autovacuum", "track_counts",
 )
 _ARCHIVERS: Final = ("pg_basebackup", "pg_receivewal", "barman_receive_wal", "barman_streaming_backup")
 """Programs that receive the log like replicas, but cannot be promoted."""
@@ -61,9 +62,11 @@ class Database:
     """None if the role may not see them."""
     round_trips_ms: Sequence[float]
     commits: Commits | None
-    """None if the role may not create a schema."""
+    """None if the role may not create a schema, or the database ``publishes``."""
     has_schema: bool
-    """Whether the role may create tables in an existing schema."""
+    """Whether the role may create tables in an existing schema, or write to a journal."""
+    publishes: bool = False
+    """Whether it has a publication of all tables."""
 
 
 def judge(it: Database, takeover_s: float) -> list[Finding]:
@@ -79,12 +82,13 @@ def _findings(it: Database, takeover_ms: float) -> Iterator[Finding]:
         "every write and linearizable read waits for one: run the processes near the database",
     )
     if it.commits is None:
-        yield _not_measured(it.has_schema)
+        yield _not_measured(it)
     elif it.commits.failure:
         yield Finding("commit", "failed", "unfit", it.commits.failure)
     else:
         yield from _commits(it.commits, takeover_ms)
     yield from _durability(it.settings)
+    yield _vacuum(it.settings)
     yield from _replication(it)
 
 
@@ -94,8 +98,14 @@ def _percentiles(times: Sequence[float]) -> tuple[float, float]:
     return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
 
 
-def _not_measured(has_schema: bool) -> Finding:
-    if has_schema:
+def _not_measured(it: Database) -> Finding:
+    if it.publishes:
+        reason = (
+            "the database publishes all tables, so a scratch table would stop its subscribers: check another "
+            "database of the same server"
+        )
+        return Finding("commit", "not measured", "weak", reason)
+    if it.has_schema:
         reason = (
             "the role may not create a scratch schema, and the check touches no existing one: run it as a "
             "role that has CREATE on the database"
@@ -146,6 +156,13 @@ def _durability(settings: Mapping[str, str]) -> Iterator[Finding]:
         yield Finding("synchronous_commit", level, "weak", reason)
     else:
         yield Finding("synchronous_commit", level, "fit", "")
+
+
+def _vacuum(settings: Mapping[str, str]) -> Finding:
+    if settings["autovacuum"] == settings["track_counts"] == "on":
+        return Finding("autovacuum", "on", "fit", "")
+    reason = "the journal grows until a vacuum frees its deleted records: turn on autovacuum and track_counts"
+    return Finding("autovacuum", "off", "weak", reason)
 
 
 def _replication(it: Database) -> Iterator[Finding]:

@@ -18,7 +18,7 @@ from quorate.ops.cli.signals import not_ignored
 from quorate.ops.nodes.database_fitness import SETTINGS, Commits, Database, Receiver
 from quorate.shards.database.connection import Connection
 from quorate.shards.database.journal import JournalError, Record, Refused, finish
-from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.database.postgres import PostgresJournal, is_published
 
 PREFIX: Final = "quorate_check_"
 """Of the scratch schema's name."""
@@ -36,6 +36,7 @@ _DROPS: Final = 5
 _RIGHTS: Final = b"""
 SELECT current_setting('transaction_read_only') = 'on', has_database_privilege(current_database(), 'CREATE'),
     EXISTS (SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(oid, 'CREATE'))
+    OR EXISTS (SELECT FROM pg_class WHERE relname = 'journal' AND has_table_privilege(oid, 'INSERT'))
 """
 _RECEIVERS: Final = b"""
 SELECT application_name,
@@ -66,11 +67,12 @@ def measure(url: str, takeover_s: float) -> Database:
                 raise Failure(f"database {connection.place} is read-only: name the primary server")
             asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
             [values] = connection.run(f"SELECT {asked}".encode())
+            publishes = is_published(connection)
             return Database(
                 settings=dict(zip(SETTINGS, map(bytes.decode, values), strict=True)),
                 receivers=_receivers(connection), has_schema=has_schema,
                 round_trips_ms=_times(lambda: connection.run(b"SELECT 1"), _ROUND_TRIPS_S, _SMALL_MAX),
-                commits=_commits(connection) if may_create else None,
+                commits=_commits(connection) if may_create and not publishes else None, publishes=publishes,
             )
     except JournalError as error:
         raise Failure(str(error)) from None

@@ -145,13 +145,14 @@ async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -
 
 
 async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:
-    """Prints a line whenever the process becomes a standby. It is ``ready`` once its cache is loaded."""
-    role = ""
+    """Prints a line whenever the process could take over anew. It is ``ready`` once its cache is loaded."""
+    is_able = False
     while True:
-        former, role = role, process.role
+        role = process.role
+        was_able, is_able = is_able, role == "standby" and not process.problem and not process.is_lagging
         if role != "loading":
             ready.set()
-        if role == "standby" != former:
+        if is_able and not was_able:
             write_line(sys.stdout, f"standby: {settings.advertise}")
         await trio.sleep(ROLE_S)
 

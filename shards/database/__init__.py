@@ -10,15 +10,15 @@ The safety rules:
    writer. Clocks decide only when to try. (``schema.sql``)
 2. Linearizable reads and keepalives wait for an append that began after they arrived. Otherwise a deposed
    node would answer them. They need not wait for earlier writes. (``EngineSettings.shares_store``)
-3. After any error, timeout or warning, the writer reads the newest record, sends again what is missing, and
-   appends a new record. Only that commit counts: a visible row may not be replicated yet. (``writer.py``)
+3. After any error, timeout or warning about a replica, the writer reads the newest record, sends again what
+   is missing, and appends a new record. Only that commit counts: a visible row may not be replicated yet.
+   (``writer.py``)
 4. The writer keeps its latest records, which repair an asynchronous failover. If they do not reach back far
    enough, it gives up. (``writer.py``)
 5. No process takes over a journal that may lack acknowledged records. (``objection`` in ``journal.py``)
 6. A node that is cut off from the database stops, so that its clients look for another. A deposed one
    discards its cache. (``roles.py``)
-7. The append that begins a new copy of the store frees only records before the last whole copy.
-   (``schema.sql``)
+7. Appends delete only records before the last two whole copies of the store. (``schema.sql``)
 
 Without input or output, so that the simulator runs them:
 
@@ -27,10 +27,13 @@ Without input or output, so that the simulator runs them:
 - ``steps.py``: the contents of records
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps
 - ``writer.py``, ``follower.py``: append records, and replay them
+- ``growth.py``: the bound of the journal's size
 
 With input and output:
 
-- ``postgres.py``, ``schema.sql``, ``connection.py``: the journal in PostgreSQL
+- ``postgres.py``, ``tables.sql``, ``schema.sql``: the journal in PostgreSQL
+- ``migration.py``, ``migration.sql``: from format 1 to format 2
+- ``connection.py``, ``primary.py``, ``url.py``: the way to the server. Only these import psycopg.
 - ``cache.py``: the directory of the cache
 - ``replacing.py``: ``snapshot restore`` and ``recover``
 """

@@ -50,6 +50,8 @@ class Follower:
         """Whether the writer of ``last`` has stopped."""
         self.began = 0
         """The record with which the replay began."""
+        self.entered_bytes = 0
+        """Of all records that this process has replayed or written."""
         self._bodies: list[bytes] = []
         """The beginning of a message."""
 
@@ -94,6 +96,7 @@ class Follower:
                 return True
             await self._take(record)
             size += len(record.body) + RECORD_BYTES
+        self.entered_bytes += size
         self.is_behind = size >= BEHIND_BYTES
         return size > 0
 

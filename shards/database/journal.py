@@ -14,6 +14,9 @@ from quorate.primitives.wire.succession import is_successor
 
 T = TypeVar("T")
 
+FORMAT: Final = 2
+"""The version of the schema and of ``steps.py``. ``journal_format()`` returns it. Changes that only a new
+feature level writes need no new version, since the level enters the journal first."""
 UNFINISHED: Final = 0
 """The timeline in the records of ``snapshot restore`` and ``recover``, except in their last one."""
 DIVERGED: Final = 1 << 62
@@ -51,7 +54,7 @@ class Record(NamedTuple):
     failover, and with each restore to a point in time."""
     body: bytes = b""
     turns: bool = False
-    """Whether a copy of the store begins here. The database then frees the records before ``base``."""
+    """Whether a copy of the store begins here. A journal of format 1 then frees records."""
 
 
 class Report(NamedTuple):
@@ -93,6 +96,7 @@ class Look(NamedTuple):
     size: int
     """The bytes that the journal takes in the database."""
     reports: Sequence[Report]
+    format: int = FORMAT
 
 
 class Journal(Protocol):
@@ -100,7 +104,7 @@ class Journal(Protocol):
     :class:`Incompatible` for a schema that this release does not know."""
 
     async def create(self, first: Record) -> None:
-        """Creates the journal with its first record, in one transaction. Fails if it exists."""
+        """Creates the journal with its first record, in one transaction, unless it exists."""
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
         """Stores ``report``, deletes the reports with the ids in ``forget``, and describes the journal."""

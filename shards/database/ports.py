@@ -1,9 +1,11 @@
-"""What a process tells standbys, so that they can pass connections on to it."""
+"""What a process tells the others, mainly so that standbys can pass connections on to it."""
 
 from __future__ import annotations
 
 import json
 from typing import NamedTuple
+
+from quorate.shards.database.journal import FORMAT
 
 
 class Ports(NamedTuple):
@@ -15,16 +17,20 @@ class Ports(NamedTuple):
     """The hosts that its certificate names; None without TLS."""
     relay_key: bytes
     """Standbys sign the addresses of clients with it. Empty for an older release."""
+    format: int = FORMAT
+    """The newest format of the journal that it knows."""
 
     def encode(self) -> str:
         """Encodes it for a report."""
-        return json.dumps({"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()})
+        told = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
+        return json.dumps({**told, "format": self.format})
 
     @staticmethod
     def decode(text: str) -> Ports:
         """Decodes it from a report. The text of an older release may be empty."""
         told = json.loads(text or "{}")
-        return Ports(told.get("ports", {}), told.get("hosts"), bytes.fromhex(told.get("key", "")))
+        key = bytes.fromhex(told.get("key", ""))
+        return Ports(told.get("ports", {}), told.get("hosts"), key, told.get("format", 1))
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:

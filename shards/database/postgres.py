@@ -1,4 +1,8 @@
-"""The journal in a schema of PostgreSQL. ``schema.sql`` has its tables and functions."""
+"""The journal in a schema of PostgreSQL. ``tables.sql`` and ``schema.sql`` define it.
+
+A schema of format 1 has functions with nearly the same arguments. Processes use those until ``migration.py``
+converts it, so older releases can run beside them.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +13,19 @@ from importlib import resources
 from typing import Any, Final
 
 from quorate.shards.database.connection import Connection, Rows
-from quorate.shards.database.journal import UNFINISHED, Incompatible, Look, NoJournal, Record, Report
+from quorate.shards.database.journal import (
+    FORMAT,
+    UNFINISHED,
+    Incompatible,
+    JournalError,
+    Look,
+    NoJournal,
+    Record,
+    Refused,
+    Report,
+)
+from quorate.shards.process.logs import log
 
-FORMAT: Final = 1
-"""The version of the schema and of ``steps.py``. ``journal_format()`` returns it. Changes that only a new
-feature level writes need no new version, since the level enters the journal first."""
 _I64: Final = struct.Struct(">q")
 _I32: Final = struct.Struct(">i")
 _FIND: Final = b"""
@@ -22,6 +34,53 @@ SELECT n.oid IS NOT NULL,
     EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname IN ('journal', 'processes'))
 FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1::text
 """
+_LACKED: Final = b"""
+WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
+tables AS (
+    SELECT c.oid, relname FROM pg_class c, place
+    WHERE relnamespace = place.oid AND relname IN ('journal', 'processes'))
+SELECT format('GRANT USAGE ON SCHEMA %I TO %I', $1::text, current_user) FROM place
+WHERE NOT has_schema_privilege(oid, 'USAGE')
+UNION ALL
+SELECT format('GRANT %s ON %I.%I TO %I', string_agg(one, ', '), $1::text, relname, current_user)
+FROM tables, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) one WHERE NOT has_table_privilege(oid, one)
+GROUP BY relname
+UNION ALL
+SELECT format('ALTER TABLE %I.%I DISABLE ROW LEVEL SECURITY', $1::text, relname) FROM tables
+WHERE row_security_active(oid)
+UNION ALL
+SELECT format('GRANT EXECUTE ON ROUTINE %s TO %I',
+    string_agg(pronamespace::regnamespace || '.' || proname, ', '), current_user)
+FROM pg_proc p, place
+WHERE (pronamespace = place.oid AND proname ~ '^journal_(format|begin|first|append|since|look)$'
+    OR p.oid = 'pg_current_xact_id'::regproc) AND NOT has_function_privilege(p.oid, 'EXECUTE')
+HAVING count(*) > 0
+"""
+"""The statements that would give the role the rights that it lacks."""
+_FORMER: Final = b"""
+SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
+        SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
+        AND NOT pg_has_role(relowner, 'USAGE')),
+    NOT EXISTS (
+        SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_append'
+        AND strpos(prosrc, 'FROM "' || nspname || '".journal ') = 0)
+FROM pg_namespace n WHERE nspname = $1::text
+"""
+"""For format 1: whether the role may create and truncate partitions, and whether the functions name this
+schema."""
+_CALLS: Final = {
+    1: {
+        "append": "SELECT * FROM {schema}.journal_append($1, $2, $3, $4, $5, $6, $9, $7, $8)",
+        "since": "SELECT * FROM {schema}.journal_since($1)",
+        "look": "SELECT * FROM {schema}.journal_look($1, $2)",
+    },
+    2: {
+        "append": "CALL {schema}.journal_append({path}, $1, $2, $3, $4, $5, $6, $7, $8)",
+        "since": "SELECT * FROM {schema}.journal_since({path}, $1)",
+        "look": "CALL {schema}.journal_look({path}, $1, $2, NULL)",
+    },
+}
+"""By format."""
 _YES: Final = b"\1"
 
 
@@ -33,77 +92,142 @@ class PostgresJournal:
         self.connection: Final = connection
         self.schema: Final = schema
         self._quoted: Final = f'"{schema}"'
-        self._append: Final = self._call("journal_append($1, $2, $3, $4, $5, $6, $7, $8, $9)")
-        self._since: Final = self._call("journal_since($1)")
-        self._look: Final = self._call("journal_look($1, $2)")
+        self._format = 0
+        """As found on this connection; 0 before that."""
+        # Behind a pooler, another program's temporary table would otherwise hide one of these.
+        path = f"'{self._quoted}, pg_temp'"
+        self._calls: Final = {
+            (number, name): call.format(schema=self._quoted, path=path).encode()
+            for number, calls in _CALLS.items() for name, call in calls.items()
+        }
 
-    def _call(self, function: str) -> bytes:
-        return f"SELECT * FROM {self._quoted}.{function}".encode()
+    @property
+    def _where(self) -> str:
+        return f"the schema {self.schema} of database {self.connection.place}"
 
-    def _run(self, sql: bytes, values: Sequence[bytes]) -> Rows:
-        if not self.connection.is_connected:
+    def _run(self, name: str, values: Sequence[bytes], of_format_1: Sequence[bytes] = ()) -> Rows:
+        if not (self._format and self.connection.is_connected):
+            self._format = 0
+            self._format = self._check()
+        if self._format == 1:
             try:
-                self._check_format()
-            except (NoJournal, Incompatible):
-                self.connection.disconnect()
-                raise
-        return self.connection.run(sql, values)
+                return self.connection.run(self._calls[1, name], [*values, *of_format_1])
+            except NoJournal:  # The migration drops the functions.
+                self._format = 0
+                if self._check() == 1:
+                    raise
+            self._format = FORMAT
+        return self.connection.run(self._calls[FORMAT, name], values)
 
-    def _check_format(self) -> None:
-        [[_, has_format, has_tables]] = self.connection.run(_FIND, [self.schema.encode()])
-        where = f"the schema {self.schema} of database {self.connection.place}"
+    def _ask(self, sql: bytes) -> Rows:
+        return self.connection.run(sql, [self.schema.encode()])
+
+    def _read_format(self) -> int:
+        [[found]] = self.connection.run(f"SELECT {self._quoted}.journal_format()".encode())
+        return int(found)
+
+    def _check(self) -> int:
+        """Checks the schema and the role's rights, and returns the format."""
+        [[_, has_format, has_tables]] = self._ask(_FIND)
         if has_format != _YES:
             if has_tables == _YES:
-                raise Incompatible(f"{where} has tables of another program: choose another --database-schema")
-            raise NoJournal(f"{where} has no journal")
-        [[found]] = self.connection.run(self._call("journal_format()"), [])
-        if found != _I32.pack(FORMAT):
+                raise Incompatible(
+                    f"{self._where} has tables of another program: choose another --database-schema"
+                )
+            raise NoJournal(f"{self._where} has no journal")
+        if lacked := self._ask(_LACKED):
+            remedy = "; ".join(one.decode() for [one] in lacked)
+            raise Refused(f"the role lacks rights in {self._where}; as its owner, run: {remedy}")
+        found = self._read_format()
+        if found not in _CALLS:
             raise Incompatible(
-                f"{where} has format {int.from_bytes(found, 'big')}, but this release reads format {FORMAT}: "
-                "use the release of Quorate that wrote it, or a later one"
+                f"{self._where} has format {found}, but this release reads formats up to {FORMAT}: use the "
+                "release of Quorate that wrote it, or a later one"
             )
+        return self._check_format_1() if found == 1 else found
+
+    def _check_format_1(self) -> int:
+        [[is_owner, names_itself]] = self._ask(_FORMER)
+        if is_owner != _YES:
+            raise Refused(
+                f"{self._where} has format 1, for which the role must own the schema and its tables: use "
+                "their owner until `quorate cluster upgrade` has converted it"
+            )
+        if names_itself == _YES:
+            return 1
+        if not self.migrate():  # Its functions would use the schema that has its former name.
+            raise JournalError(f"{self._where} was renamed; its conversion waits for a dump or a lock")
+        return self._check()
+
+    def _script(self, sql: str) -> None:
+        """Runs statements in the schema. They are one message, so their commit waits for no other one."""
+        settings = f"SET LOCAL search_path = {self._quoted}; SET LOCAL lock_timeout = '1s'"
+        self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
+
+    def migrate(self) -> bool:
+        """Converts format 1. Returns False if the tables are in use. Raises :class:`JournalError`."""
+        self._format = 0
+        self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
+        return self._read_format() != 1
 
     async def create(self, first: Record) -> None:
         """Creates the schema unless it exists, so a role that may not create schemas can use its own. The
         record gets the present timeline, unless it is unfinished. If another process is quicker, its journal
         stays."""
-        run, schema = self.connection.run, self._quoted
-        tables = resources.files(__package__).joinpath("schema.sql").read_text(encoding="utf-8")
-        timeline = str(UNFINISHED) if first.timeline == UNFINISHED else f"{schema}.journal_timeline()"
+        timeline = str(UNFINISHED) if first.timeline == UNFINISHED else "journal_begin()"
         writer, cluster, body = (f"decode('{one.hex()}', 'hex')" for one in (first[1], first[2], first.body))
-        run(b"BEGIN ISOLATION LEVEL READ COMMITTED")
-        run(b"SELECT pg_advisory_xact_lock(hashtext($1::text))", [schema.encode()])
-        [[has_schema, has_format, _]] = run(_FIND, [self.schema.encode()])
-        if has_format != _YES:
-            run("".join([
-                "" if has_schema == _YES else f"CREATE SCHEMA {schema};",
-                tables.replace("@schema@", schema),
-                f"INSERT INTO {schema}.journal (seq, base, part, timeline, writer, cluster, body) "
-                f"VALUES ({first.seq}, {first.base}, 0, {timeline}, {writer}, {cluster}, {body})",
-            ]).encode())
-        run(b"COMMIT")
+        [[has_schema, has_format, _]] = self._ask(_FIND)
+        if has_format == _YES:
+            return
+        try:
+            self._script("".join([
+                "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
+                _source("tables.sql"), _source("schema.sql"),
+                "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
+                f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
+            ]))
+        except Refused as error:
+            raise Refused(
+                f"{error}; to create {self._where}, the role must own the schema, or be allowed to create it"
+            ) from None
+        except JournalError:
+            if self._ask(_FIND)[0][1] != _YES:
+                raise
+            return
+        if is_published(self.connection):
+            log.warning(
+                f"{self._where} has new tables, and each subscriber of all tables waits until it has them: "
+                f"load the output of `pg_dump --schema-only --schema {self.schema}` there"
+            )
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
         if report is not None and report.ports:
             report = report._replace(address=f"{report.address} {report.ports}", ports="")
         values = [json.dumps(one, default=bytes.hex).encode() for one in (report, list(forget))]
-        [[answer]] = self._run(self._look, values)
+        [[answer]] = self._run("look", values)
         seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
-        return Look(head, age_ms, timeline, is_copy, size, [_report(one) for one in reports])
+        return Look(head, age_ms, timeline, is_copy, size, [_report(one) for one in reports], self._format)
 
     async def since(self, seq: int) -> Sequence[Record]:
         return [
             Record(_I64.unpack(number)[0], writer, cluster, _I64.unpack(base)[0], _I32.unpack(line)[0], body)
-            for number, writer, cluster, base, line, body in self._run(self._since, [_I64.pack(seq)])
+            for number, writer, cluster, base, line, body in self._run("since", [_I64.pack(seq)])
         ]
 
     async def append(self, record: Record, former: bytes, timeline: int) -> None:
         seq, writer, cluster, base, written_on, body, turns = record
-        self._run(self._append, [
-            _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(written_on), body,
-            _YES if turns else b"\0", former, _I32.pack(timeline),
-        ])
+        values = _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(written_on), body
+        self._run("append", [*values, former, _I32.pack(timeline)], [_YES if turns else b"\0"])
+
+
+def is_published(connection: Connection) -> bool:
+    """Whether the database sends the rows of each new table to subscribers, which stop if they lack it."""
+    return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
+
+
+def _source(name: str) -> str:
+    return resources.files(__package__).joinpath(name).read_text(encoding="utf-8")
 
 
 def _report(fields: list[Any]) -> Report:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from quorate.primitives.levels import LEVEL
 from quorate.shards.database import steps
 from quorate.shards.database.follower import Caches, Follower
+from quorate.shards.database.growth import Growth
 from quorate.shards.database.journal import (
     UNFINISHED,
     Incompatible,
@@ -47,6 +48,11 @@ BEAT_MS: Final = 100
 RETRY_MS: Final = 200
 LOOK_MS: Final = 1000
 """Each process reports this often."""
+SILENT_MS: Final = 5000
+"""A process that has not reported for this time, nor for that of ``--takeover``, counts as gone."""
+RETURN_MS: Final = 1000
+"""When one process has reached the database after an outage, each other one that runs does so within this
+time. It only decides how long to wait for them."""
 FORGET_MS: Final = 60_000
 """The report of a process that has died stays for this time."""
 START_MS: Final = 60_000
@@ -140,6 +146,7 @@ class Roles:
         """The same, once this process has proven to be the active one."""
         self.look: Look | None = None
         """The journal at the last report."""
+        self.growth: Final = Growth()
         self.commits: Final = Durations()
         self.recent_commits_us: Final[deque[int]] = deque(maxlen=COMMITS_KEPT)
         self.takeovers = 0
@@ -178,6 +185,7 @@ class Roles:
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)
         self.follower.check_cluster(look.head)
+        self.growth.note(self._clock.monotonic_ms(), self.follower.entered_bytes, look.size)
         self._host.looked(self.follower.seen)
         return look
 
@@ -237,7 +245,7 @@ class Roles:
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
                 # The active process may need as long to reach the database again, and its cache is warm.
-                heard_ms = now_ms()
+                heard_ms = max(heard_ms, now_ms() + RETURN_MS - self.settings.takeover_ms)
 
     def _failed(self, error: JournalError) -> None:
         self.errors += 1
@@ -321,7 +329,7 @@ class Roles:
                 while writer.has_unsent:
                     began_us, asked = clock.monotonic_us(), host.requested()
                     await writer.send()
-                    self._committed(clock.monotonic_us() - began_us)
+                    self._committed(writer.acknowledged, clock.monotonic_us() - began_us)
                     if writer.has_unsent:  # Large writes can take longer than a lease lasts.
                         if asked is not None:
                             host.proven(asked)
@@ -346,7 +354,8 @@ class Roles:
     def _note(self, writer: Writer) -> None:
         self.follower.seen = self.follower.last = writer.acknowledged
 
-    def _committed(self, took_us: int) -> None:
+    def _committed(self, record: Record, took_us: int) -> None:
+        self.follower.entered_bytes += len(record.body) + steps.RECORD_BYTES
         self.commits.buckets[bisect_left(BOUNDS_US, took_us)] += 1
         self.commits.sum_us += took_us
         self.recent_commits_us.append(took_us)
@@ -378,7 +387,7 @@ class Roles:
                 self._host.changed(f"the database had lost {repaired} records; they were sent again", True)
             if look.timeline != writer.timeline and not self.settings.is_lossless:
                 # Another process may have taken over in the lost records. Give it time to say so.
-                await self._host.sleep(self.settings.takeover_ms)
+                await self._host.sleep(RETURN_MS)
                 await self._check_witnesses(writer, look.timeline)
             await writer.confirm(look.timeline)
         except JournalError as error:

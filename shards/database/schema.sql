@@ -1,160 +1,122 @@
--- The journal of one cluster. postgres.py puts the schema's name in place of @schema@.
+-- The options and routines of one cluster's tables. It follows tables.sql or migration.sql.
 --
--- Each function is one transaction and keeps no state in the session, so a pooler may run it on any
--- connection. The functions' settings keep plans on the index however small a table was when they were made,
--- and keep statements that their process has given up from piling up behind a lock.
+-- * The routines only select, insert, update and delete. Any other statement on a table takes a lock that ends
+--   dumps on replicas, or changes what logical subscribers need.
+-- * No routine contains the schema's name, which ALTER SCHEMA may change. The caller gives `path`.
+-- * What writes is a procedure that commits by itself. Otherwise the commit would wait for the client's next
+--   message, and a client that vanished before it would keep its rows locked for hours.
+-- * Nothing stays in the session, so a pooler may run each call on any connection.
 
-CREATE FUNCTION @schema@.journal_format() RETURNS integer LANGUAGE sql AS 'SELECT 1';
-
--- Records are never updated or deleted, so nothing waits for vacuum. A part is truncated as a whole.
-CREATE TABLE @schema@.journal (
-    seq bigint NOT NULL,
-    base bigint NOT NULL,
-    written timestamptz NOT NULL DEFAULT clock_timestamp(),
-    part integer NOT NULL,
-    timeline integer NOT NULL,
-    -- Differs from the row's xmin once the row has been through a dump.
-    written_by xid NOT NULL DEFAULT pg_current_xact_id()::xid,
-    writer bytea NOT NULL,
-    cluster bytea NOT NULL,
-    -- NULL: the record is in the next part. This row keeps other writers from using its number here.
-    body bytea,
-    PRIMARY KEY (seq, part)
-) PARTITION BY LIST (part);
-ALTER TABLE @schema@.journal ALTER body SET STORAGE EXTERNAL;
-
-CREATE TABLE @schema@.processes (
-    id bytea PRIMARY KEY,
-    name text NOT NULL,
-    address text NOT NULL,
-    role text NOT NULL,
-    release text NOT NULL,
-    level integer NOT NULL,
-    cluster bytea NOT NULL,
-    seen bigint NOT NULL,
-    applied bigint NOT NULL,
-    lag interval NOT NULL,
-    reported timestamptz NOT NULL
+-- Vacuum runs after any deletion, and fast enough for any rate of writes. It must not shorten a file, since
+-- that takes the lock that ends dumps on replicas.
+ALTER TABLE journal SET (
+    autovacuum_enabled = true, toast.autovacuum_enabled = true,
+    autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_scale_factor = 0,
+    autovacuum_vacuum_threshold = 50, toast.autovacuum_vacuum_threshold = 50,
+    autovacuum_vacuum_cost_delay = 2, toast.autovacuum_vacuum_cost_delay = 2,
+    autovacuum_vacuum_cost_limit = 4000, toast.autovacuum_vacuum_cost_limit = 4000,
+    vacuum_truncate = false, toast.vacuum_truncate = false
 );
+ALTER TABLE processes SET (vacuum_truncate = false, toast.vacuum_truncate = false);
 
-CREATE FUNCTION @schema@.journal_timeline() RETURNS integer LANGUAGE sql
-    AS $$ SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::integer $$;
+CREATE OR REPLACE FUNCTION journal_format() RETURNS integer LANGUAGE sql AS 'SELECT 2';
 
--- Attaching needs no lock that pg_dump holds, unlike CREATE TABLE ... PARTITION OF.
-CREATE FUNCTION @schema@.journal_add_part(number integer) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    EXECUTE format(
-        'CREATE TABLE @schema@.journal_%s (LIKE @schema@.journal INCLUDING ALL)'
-        ' WITH (autovacuum_enabled = false, toast.autovacuum_enabled = false)', number);
-    EXECUTE format(
-        'ALTER TABLE @schema@.journal ATTACH PARTITION @schema@.journal_%s FOR VALUES IN (%1$s)', number);
-END $$;
-
--- Frees the parts that end before record `needed`. For a turn it returns an empty part for the next records.
+-- Begins each call, and returns the timeline, with which the name of every file of the log begins.
 --
--- Parts 0 and 1 take turns. pg_dump locks the parts that exist when it starts, for as long as it runs. The
--- journal then goes on in new parts, which the dump does not know, and drops them afterwards. It never queues
--- for a lock that conflicts with readers: a parallel pg_dump fails if it finds such a queue.
-CREATE FUNCTION @schema@.journal_free(present integer, needed bigint, turns boolean) RETURNS integer
-LANGUAGE plpgsql SET lock_timeout = '20ms' AS $$
+-- The settings last until the commit. They keep plans on the index however small a table was when they were
+-- made, and keep calls that their process has given up from piling up behind a lock.
+CREATE FUNCTION journal_begin() RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
-    parts integer[] := ARRAY(
-        SELECT substring(inhrelid::regclass::text FROM '(\d+)"?$')::integer FROM pg_inherits
-        WHERE inhparent = '@schema@.journal'::regclass ORDER BY 1);
-    one integer;
-    empty integer;
+    ignored text := set_config('enable_seqscan', 'off', true) || set_config('enable_sort', 'off', true)
+        || set_config('jit', 'off', true) || set_config('plan_cache_mode', 'force_generic_plan', true)
+        || set_config('lock_timeout', '1s', true);
 BEGIN
-    FOREACH one IN ARRAY parts LOOP
-        CONTINUE WHEN one = present OR needed <= (
-            SELECT seq FROM @schema@.journal WHERE part = one AND body IS NOT NULL ORDER BY seq DESC LIMIT 1);
-        FOR attempt IN 1..CASE WHEN turns THEN 4 ELSE 1 END LOOP
-            BEGIN
-                IF turns OR pg_relation_size(format('@schema@.journal_%s', one)::regclass) > 0 THEN
-                    EXECUTE format('LOCK TABLE @schema@.journal_%s NOWAIT; TRUNCATE @schema@.journal_%1$s', one);
-                END IF;
-                IF turns AND empty IS NULL THEN
-                    empty := one;
-                -- A dump that has just started fails if a table disappears before it is locked.
-                ELSIF one > 1 AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'pg_dump') THEN
-                    BEGIN
-                        EXECUTE format(
-                            'LOCK TABLE ONLY @schema@.journal, @schema@.journal_%s NOWAIT;'
-                            'DROP TABLE @schema@.journal_%1$s', one);
-                    EXCEPTION WHEN lock_not_available THEN
-                        NULL;  -- It is empty, and a later append tries again.
-                    END;
-                END IF;
-                EXIT;
-            EXCEPTION WHEN lock_not_available THEN
-                IF turns THEN
-                    PERFORM pg_sleep(0.003);  -- A standby may be reading.
-                END IF;
-            END;
-        END LOOP;
-    END LOOP;
-    IF turns AND empty IS NULL THEN
-        SELECT min(number) INTO empty FROM generate_series(0, cardinality(parts)) number
-        WHERE number <> ALL (parts);
-        BEGIN
-            PERFORM @schema@.journal_add_part(empty);
-        EXCEPTION WHEN lock_not_available THEN
-            RETURN present;
-        END;
-    END IF;
-    RETURN empty;
+    RETURN ('x' || left(pg_walfile_name('0/1'), 8))::bit(32)::integer;
 END $$;
 
--- The only way to write a record. It enters in the part of the record before it, so the primary key decides
--- between two writers that try at the same time.
-CREATE FUNCTION @schema@.journal_append(
-    new_seq bigint, new_writer bytea, new_cluster bytea, new_base bigint, new_timeline integer, new_body bytea,
-    turns boolean, former bytea, expected_timeline integer
-) RETURNS void LANGUAGE plpgsql
-SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '1s' AS $$
+-- The oldest record, by bisection. A scan would visit each deleted row that a long dump keeps from vacuum.
+CREATE FUNCTION journal_first() RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    missing bigint := 0;
+    present bigint := (SELECT max(seq) FROM journal);
+    middle bigint;
+BEGIN
+    WHILE present - missing > 1 LOOP
+        middle := (missing + present) / 2;
+        IF EXISTS (SELECT FROM journal WHERE seq = middle) THEN
+            present := middle;
+        ELSE
+            missing := middle;
+        END IF;
+    END LOOP;
+    RETURN present;
+END $$;
+
+-- The only way to write a record. The primary key decides between two writers that try at the same time.
+CREATE PROCEDURE journal_append(
+    path text, new_seq bigint, new_writer bytea, new_cluster bytea, new_base bigint, new_timeline integer,
+    new_body bytea, former bytea, expected_timeline integer
+) LANGUAGE plpgsql AS $$
 DECLARE
     head record;
-    target integer;
+    needed bigint;
+    oldest bigint;
     ignored text;
 BEGIN
-    -- Both last until the commit. If its wait for a replica is cancelled, only a warning says so.
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    END IF;
+    ignored := set_config('search_path', path, true);
     IF current_setting('synchronous_commit') IN ('off', 'local') THEN
         ignored := set_config('synchronous_commit', 'on', true);
     END IF;
+    -- If the commit's wait for a replica is cancelled, only a warning says so.
     ignored := set_config('client_min_messages', 'warning', true);
-    IF @schema@.journal_timeline() <> expected_timeline THEN
+    IF journal_begin() <> expected_timeline THEN
         RAISE 'the database has failed over';
     END IF;
-    SELECT seq, part, writer, written INTO head FROM @schema@.journal WHERE body IS NOT NULL
-    ORDER BY seq DESC LIMIT 1;
+    -- While this record is locked, nobody deletes those behind it. So a call that stalls here cannot get a
+    -- number that another writer has used and freed meanwhile.
+    SELECT seq, writer INTO head FROM journal ORDER BY seq DESC LIMIT 1 FOR KEY SHARE;
     IF NOT FOUND OR head.seq <> new_seq - 1 OR head.writer <> former THEN
         RAISE 'the journal does not end with the record that this process expects';
     END IF;
-    target := head.part;
-    IF turns THEN
-        target := @schema@.journal_free(head.part, new_base, true);
-        IF target <> head.part THEN
-            INSERT INTO @schema@.journal (seq, base, part, timeline, writer, cluster)
-            VALUES (new_seq, new_base, head.part, new_timeline, new_writer, new_cluster);
-        END IF;
-    ELSIF date_trunc('second', head.written) <> date_trunc('second', clock_timestamp()) THEN
-        -- Once a second, free what a dump has kept from the last turn. The next turn may meet another dump.
-        PERFORM @schema@.journal_free(
-            head.part, (SELECT base FROM @schema@.journal WHERE part = head.part ORDER BY seq LIMIT 1), false);
+    INSERT INTO journal (seq, base, timeline, writer, cluster, body)
+    VALUES (new_seq, new_base, new_timeline, new_writer, new_cluster, new_body);
+
+    -- The last two whole copies stay, since a process may still be reading the older one. Each append deletes
+    -- some of what lies before them: more than it adds, and too little to delay it.
+    SELECT base INTO needed FROM journal j
+    WHERE seq = new_base - 1 AND EXISTS (SELECT FROM journal WHERE seq = j.base - 1);
+    IF FOUND THEN
+        oldest := journal_first();
+        DELETE FROM journal WHERE seq BETWEEN oldest AND (
+            SELECT max(seq) FROM (
+                SELECT seq, sum(octet_length(body)) OVER (ORDER BY seq) - octet_length(body) AS before
+                FROM journal WHERE seq >= oldest AND seq < least(needed, oldest + 200)
+            ) sizes WHERE before < 262144 + 2 * octet_length(new_body));
     END IF;
-    INSERT INTO @schema@.journal (seq, base, part, timeline, writer, cluster, body)
-    VALUES (new_seq, new_base, target, new_timeline, new_writer, new_cluster, new_body);
+    COMMIT;
 END $$;
 
-CREATE FUNCTION @schema@.journal_since(first_seq bigint)
+CREATE FUNCTION journal_since(path text, first_seq bigint)
 RETURNS TABLE (seq bigint, writer bytea, cluster bytea, base bigint, timeline integer, body bytea)
-LANGUAGE plpgsql
-SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '1s' AS $$
+LANGUAGE plpgsql AS $$
 DECLARE
+    start bigint := first_seq;
     size bigint := 0;
 BEGIN
+    -- A reader that vanishes keeps its snapshot, and so holds up vacuum in all tables, until TCP gives up.
+    PERFORM set_config('search_path', path, true), set_config('tcp_user_timeout', '60000', true),
+        set_config('tcp_keepalives_idle', '30', true), set_config('tcp_keepalives_interval', '10', true);
+    PERFORM journal_begin();
+    IF NOT EXISTS (SELECT FROM journal j WHERE j.seq = first_seq) THEN
+        start := greatest(first_seq, journal_first());
+    END IF;
     FOR seq, writer, cluster, base, timeline, body IN
         SELECT j.seq, j.writer, j.cluster, j.base, j.timeline, CASE WHEN j.seq > first_seq THEN j.body ELSE '' END
-        FROM @schema@.journal j WHERE j.seq >= first_seq AND j.body IS NOT NULL ORDER BY j.seq LIMIT 4000
+        FROM journal j WHERE j.seq >= start ORDER BY j.seq LIMIT 4000
     LOOP
         RETURN NEXT;
         size := size + octet_length(body);
@@ -163,30 +125,33 @@ BEGIN
 END $$;
 
 -- Stores a report, deletes others, and describes the journal. Bytes are hexadecimal in both directions.
-CREATE FUNCTION @schema@.journal_look(report json, forget json) RETURNS json LANGUAGE plpgsql
-SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '1s' AS $$
+CREATE PROCEDURE journal_look(path text, report json, forget json, INOUT result json) LANGUAGE plpgsql AS $$
 DECLARE
-    line integer := @schema@.journal_timeline();
+    line integer;
+    lacked bigint;
     reports json;
-    result json;
 BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    END IF;
     -- Processes repeat their reports, so the commit need not wait for a disk or a replica.
-    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM set_config('search_path', path, true), set_config('synchronous_commit', 'off', true);
+    line := journal_begin();
     IF json_typeof(report) = 'array' THEN
-        INSERT INTO @schema@.processes VALUES (
+        lacked := greatest((report->>8)::bigint + 1, journal_first());
+        INSERT INTO processes VALUES (
             decode(report->>0, 'hex'), report->>1, report->>2, report->>3, report->>4, (report->>5)::integer,
             decode(report->>6, 'hex'), (report->>7)::bigint, (report->>8)::bigint,
-            clock_timestamp() - coalesce(
-                (SELECT written FROM @schema@.journal WHERE seq > (report->>8)::bigint ORDER BY seq LIMIT 1),
-                clock_timestamp()),
+            clock_timestamp() - coalesce((SELECT written FROM journal WHERE seq = lacked), clock_timestamp()),
             clock_timestamp()
         ) ON CONFLICT (id) DO UPDATE SET
             role = excluded.role, cluster = excluded.cluster, seen = excluded.seen, applied = excluded.applied,
             lag = excluded.lag, reported = excluded.reported;
     END IF;
     IF json_array_length(forget) > 0 THEN
-        DELETE FROM @schema@.processes WHERE id IN (
-            SELECT id FROM @schema@.processes WHERE encode(id, 'hex') IN (SELECT json_array_elements_text(forget))
+        DELETE FROM processes WHERE id IN (
+            SELECT id FROM processes WHERE encode(id, 'hex') IN (SELECT json_array_elements_text(forget))
             FOR UPDATE SKIP LOCKED);
     END IF;
     -- Before the newest record is read, so that no report is newer than it.
@@ -194,19 +159,14 @@ BEGIN
         encode(id, 'hex'), name, address, role, release, level, encode(cluster, 'hex'), seen, applied,
         greatest(0, extract(epoch FROM lag) * 1000)::bigint,
         greatest(0, extract(epoch FROM clock_timestamp() - reported) * 1000)::bigint
-    )) INTO reports FROM @schema@.processes;
+    )) INTO reports FROM processes;
     SELECT json_build_array(
         seq, encode(writer, 'hex'), encode(cluster, 'hex'), base, timeline,
         greatest(0, extract(epoch FROM clock_timestamp() - written) * 1000)::bigint, line,
-        NOT xmin = written_by,
-        (SELECT sum(pg_total_relation_size(inhrelid))::bigint FROM pg_inherits
-         WHERE inhparent = '@schema@.journal'::regclass),
-        coalesce(reports, '[]')
-    ) INTO result FROM @schema@.journal WHERE body IS NOT NULL ORDER BY seq DESC LIMIT 1;
+        NOT xmin = written_by, pg_total_relation_size(tableoid), coalesce(reports, '[]')
+    ) INTO result FROM journal ORDER BY seq DESC LIMIT 1;
     IF NOT FOUND THEN
         RAISE 'the journal has no records; if a dump is being restored, wait until it is whole';
     END IF;
-    RETURN result;
+    COMMIT;
 END $$;
-
-SELECT @schema@.journal_add_part(0), @schema@.journal_add_part(1);

@@ -1,8 +1,8 @@
 """The store of the active process: it writes to the cache, and turns each write into a step for the journal.
 
 The journal would grow without end, so the store is copied into it from time to time, and the records before
-the copy are freed. The engine's thread copies a slice of rows between two batches. Each byte that it writes
-pays for copying two, so the copy cannot fall behind.
+the previous copy are freed. The engine's thread copies a slice of rows between two batches. Each byte that it
+writes pays for copying two, so the copy cannot fall behind.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ class ShippingStore:
             return True
         self._add(steps.Copied(self._copied), ENDS_COPY)
         cache = self.cache
-        # The journal keeps the former copy until the next one begins. After a large deletion that is at once.
+        # The journal keeps the former copy until the next one is whole. After a large deletion, hurry.
         has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
         cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
         self._position, cache.copy_bytes = None, self._copied

@@ -1,4 +1,4 @@
-"""The contents of the journal's records. This is a store format: see ``FORMAT`` in ``postgres.py``.
+"""The contents of the journal's records. This is a store format: see ``FORMAT`` in ``journal.py``.
 
 A *step* is one change of the store. The steps of one sync make a *message*: a MessagePack array, followed by
 its CRC-32C. A message is cut into the bodies of one or more records, so that even a large one shows standbys

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from quorate.shards.database.growth import journal_bound
 from quorate.shards.database.journal import RECOVER, Report
 from quorate.shards.database.ports import Ports
-from quorate.shards.database.roles import ACTIVE, STANDBY, Roles
+from quorate.shards.database.roles import ACTIVE, SILENT_MS, STANDBY, Roles
 from quorate.shards.telemetry.counts import Durations
 
-SILENT_MS: Final = 5000
-"""A process that has not reported for this time, nor for that of ``--takeover``, counts as gone."""
 LAG_MS: Final = 5000
 """A standby that is further behind would delay a takeover."""
 
@@ -70,6 +69,7 @@ class DatabaseProcess:
         look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
+        bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
         reports = [] if look is None else look.reports
         processes = describe_processes(
             # This process may have changed its role since its report.
@@ -86,17 +86,13 @@ class DatabaseProcess:
             "record": None if look is None else look.head.seq,
             "lag_s": next((one.lag_ms / 1000 for one in reports if one.id == roles.id), None),
             "journal_bytes": None if look is None else look.size,
-            "journal_bound_bytes": None if copy_bytes is None else journal_bound(copy_bytes),
+            "journal_bound_bytes": bound, "journal_grows": roles.growth.is_growing,
+            "journal_format": None if look is None else look.format,
             "copy_bytes": copy_bytes,
             "commit_ms": recent_us[len(recent_us) // 2] / 1000 if recent_us else None,
             "commit_p99_ms": recent_us[len(recent_us) * 99 // 100] / 1000 if recent_us else None,
             "standbys": sum(one["state"] == STANDBY for one in processes), "processes": processes,
         }
-
-
-def journal_bound(store_bytes: int) -> int:
-    """The size below which the journal of such a store stays. It doubles while ``pg_dump`` runs."""
-    return 6 * store_bytes + (200 << 20)
 
 
 def describe_processes(reports: Sequence[Report], silent_ms: int = SILENT_MS) -> list[dict[str, Any]]:

@@ -60,7 +60,7 @@ DATABASE_FAMILIES: Final = (
     ),
     DatabaseFamily(
         "database_journal_bound_bytes", "gauge", (),
-        "The size below which the journal stays. It may be twice as large while pg_dump runs.",
+        "The size below which the journal stays, unless a dump or a transaction holds up vacuum.",
         _field("journal_bound_bytes"),
     ),
     DatabaseFamily(

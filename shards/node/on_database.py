@@ -21,6 +21,7 @@ from quorate.router.links.network import Network
 from quorate.shards.database.cache import CacheDirectory
 from quorate.shards.database.connection import Connection
 from quorate.shards.database.journal import Incompatible, Record, Refused, finish
+from quorate.shards.database.migration import Migration
 from quorate.shards.database.postgres import PostgresJournal
 from quorate.shards.database.roles import Roles, RoleSettings, Stopping, engine_settings
 from quorate.shards.database.shipping import ShippingStore
@@ -80,6 +81,7 @@ async def run_on_database(
         host = _Host(cache)
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, cache.seen)
+        host.after_report = Migration(journal, roles, host.changed).step
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -153,6 +155,7 @@ class _Host:
         self._tenure: _Tenure | None = None
         self.is_stopping: Final = threading.Event()
         """Set when the node has stopped for good."""
+        self.after_report: Callable[[], None] = lambda: None
 
     async def run(
         self, config: NodeConfig, process: DatabaseProcess, ports: StandbyPorts, beside: Beside
@@ -219,6 +222,8 @@ class _Host:
     def looked(self, seen: Record | None) -> None:
         if seen is not None:
             self._cache.note_seen(seen)
+        if not self.is_stopping.is_set():
+            self.after_report()
 
 
 class _Platform:

@@ -23,6 +23,8 @@ LEVELS: Final = {"a58100e": 1, "90a6625": 2, "7963c63": 4, "b80184d": 5, "d64f9b
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""
+ON_DATABASE: Final = "e0cc8e42"
+"""The last release whose journal in PostgreSQL has format 1."""
 PACKAGES: Final = ("quorate", "ops", "shards", "router", "raftgroup", "primitives")
 
 

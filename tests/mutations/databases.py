@@ -179,11 +179,11 @@ def _deposed_writer_keeps_trying(patch: Patch) -> None:
 
 
 @mutation(
-    "turn-frees-the-last-whole-copy", "A new copy frees all former parts, even after an interrupted copy.",
+    "turn-frees-the-last-whole-copy", "A new copy frees all former records, before it is whole.",
     rule="rule 7 of the journal", suites=_DEATHS,
 )
 def _turn_frees_the_last_whole_copy(patch: Patch) -> None:
-    _edit(patch, Server, "_kept", "part[-1] >= needed or ", "")
+    _edit(patch, Server, "append", "self._needed(record)", "record.seq * record.turns")
 
 
 @mutation(

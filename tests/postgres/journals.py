@@ -78,18 +78,18 @@ class Journals(contextlib.ExitStack):
         session.execute(f"LOCK {self.schema}.journal IN ACCESS SHARE MODE")
         return session
 
-    def parts(self):
-        """For each part, the numbers of its records."""
-        with self.session() as session:
-            names = session.execute(
-                f"SELECT inhrelid::regclass::text FROM pg_inherits WHERE inhparent = '{self.schema}.journal'"
-                "::regclass"
-            ).fetchall()
-            records = "SELECT seq FROM {} WHERE body IS NOT NULL ORDER BY 1"
-            return {
-                int(name.rpartition("_")[2]): [seq for seq, in session.execute(records.format(name))]
-                for name, in names
-            }
+    def stall(self, pen, timing):
+        """Makes the inserts of a pen wait ``BEFORE`` or ``AFTER`` they write their row. Returns a function
+        that lets them go on."""
+        holder = self.session()
+        holder.execute(
+            f"SELECT pg_advisory_lock(1); CREATE FUNCTION {self.schema}.stall() RETURNS trigger "
+            "LANGUAGE plpgsql SET lock_timeout = 0 "
+            "AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END';"
+            f"CREATE TRIGGER stall {timing} INSERT ON {self.schema}.journal FOR EACH ROW "
+            f"WHEN (NEW.writer = '\\x{pen.id.hex()}') EXECUTE FUNCTION {self.schema}.stall()"
+        )
+        return holder.close
 
     def set_for_the_role(self, setting):
         """New connections of the owner have a setting, until the journal is left."""

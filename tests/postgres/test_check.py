@@ -22,7 +22,7 @@ from tests.helpers.waiting import GUARD_S, wait_until
 
 SETTINGS = {
     "server_version": "15.4 (Debian)", "fsync": "on", "full_page_writes": "on", "synchronous_commit": "on",
-    "synchronous_standby_names": "a",
+    "synchronous_standby_names": "a", "autovacuum": "on", "track_counts": "on",
 }
 QUICK = Commits(small_ms=[1.0] * 200, large_ms=[10.0] * 32)
 GOOD = Database(
@@ -42,6 +42,7 @@ def test_a_good_database_is_fit_without_remarks():
 
 @pytest.mark.parametrize(("measured", "verdicts"), [
     ({"round_trips_ms": [30.0]}, {"round trip": "weak"}),
+    (with_settings(autovacuum="off"), {"autovacuum": "weak"}),
     ({"commits": replace(QUICK, small_ms=[1.0] * 90 + [30.0] * 10)}, {"commit": "weak"}),
     ({"commits": replace(QUICK, small_ms=[300.0] * 7)}, {"commit": "unfit"}),
     ({"commits": replace(QUICK, small_ms=[1.0] * 200 + [600.0])}, {"longest commit": "weak"}),
@@ -182,6 +183,15 @@ def test_a_role_that_may_not_create_a_schema_is_told_so(server, check):
     assert (found["commit"]["found"], found["commit"]["verdict"]) == ("not measured", "weak")
     assert found["replication"]["found"] == "no replica"
     assert server.sql("SELECT count(*) FROM pg_class WHERE relnamespace = 'lent'::regnamespace") == "0"
+
+
+@pytest.mark.cluster
+def test_a_check_writes_no_table_that_subscribers_would_get(server, check):
+    server.sql("CREATE PUBLICATION everything FOR ALL TABLES")
+    try:
+        assert "would stop its subscribers" in check(server.url)["commit"]["reason"]
+    finally:
+        server.sql("DROP PUBLICATION everything")
 
 
 @pytest.mark.cluster

@@ -60,7 +60,7 @@ def test_a_process_that_wakes_with_a_read_in_its_socket_does_not_answer_it(clust
 
 @pytest.mark.long("faults")
 @pytest.mark.parametrize("frozen", [0, 1], ids=["active", "standby"])
-def test_a_process_that_wakes_after_its_part_was_truncated_loads_the_store_again(cluster, server, frozen):
+def test_a_process_that_wakes_after_its_records_were_deleted_loads_the_store_again(cluster, server, frozen):
     def record(which):
         return int(server.sql(f"SELECT {which}(seq) FROM {cluster.schema}.journal"))
 
@@ -143,8 +143,8 @@ def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(t
             cluster.wait_for_log(0, "lost more records than this process has kept")
         cluster.launch(1, "--takeover", "1s")  # It has seen nothing itself.
         cluster.wait_for_log(1, RECOVER)
-        wait_until(lambda: cluster.running[1].last_line().startswith("standby:"))
         # It refuses while any process writes, and watches for longer than a takeover would take.
+        assert not cluster.running[1].last_line(), "it must not call itself a standby"
         recovered = command("recover", *cluster.place, "--yes")
         assert recovered.returncode == 0, recovered.stderr
         with quorate.blocking.connect(cluster.url) as client:

@@ -2,6 +2,7 @@
 
 import lzma
 import re
+from contextlib import closing
 from importlib import resources
 from pathlib import Path
 
@@ -9,7 +10,9 @@ import pytest
 import trio
 
 import quorate
-from quorate.shards.database.postgres import FORMAT
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.journal import FORMAT, finish, objection
+from quorate.shards.database.postgres import PostgresJournal
 from tests.compat import everything, types_of_level_3
 from tests.fixtures.make_journal import LARGE, OPTIONS
 from tests.helpers.databases import a_cluster
@@ -21,6 +24,11 @@ FIXTURES = Path(__file__).parents[1] / "fixtures"
 
 def dump_of(number):
     return lzma.decompress((FIXTURES / f"journal_format_{number}.sql.xz").read_bytes()).decode()
+
+
+def look_at(server, schema):
+    with closing(Connection(server.url, GUARD_S)) as connection:
+        return finish(PostgresJournal(connection, schema).look())
 
 
 async def read_everything(url):
@@ -39,16 +47,20 @@ async def read_everything(url):
 
 @pytest.mark.cluster
 @pytest.mark.long("releases")
+@pytest.mark.parametrize("schema", ["quorate", "renamed"])
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
-def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_path, number):
-    server.sql("DROP SCHEMA IF EXISTS quorate CASCADE")
+def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_path, number, schema):
+    server.sql("DROP SCHEMA IF EXISTS quorate, renamed CASCADE")
     server.run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", server.url, stdin=dump_of(number))
     has_turned, has_long_message, writers = server.sql(
-        "SELECT min(seq) > 1 AND bool_or(body IS NULL), bool_or(substr(body, 1, 1) = '\\x01'), "
+        "SELECT min(seq) > 1, bool_or(substr(body, 1, 1) = '\\x01'), "
         "count(DISTINCT writer) FROM quorate.journal"
     ).split("|")
     assert (has_turned, has_long_message, writers) == ("t", "t", "2")
-    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema="quorate") as cluster:
+    if schema != "quorate":
+        server.sql(f"ALTER SCHEMA quorate RENAME TO {schema}")
+    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema=schema) as cluster:
+        assert "restored from a dump" in objection(look_at(server, schema), is_lossless=True)
         recovered = command("recover", *cluster.place, "--yes")
         assert recovered.returncode == 0, recovered.stderr
         cluster.start(0)
@@ -59,6 +71,6 @@ def test_the_dump_of_todays_format_has_todays_functions():
     """A schema keeps the functions that it was created with. So a change of them needs a new ``FORMAT`` and a
     migration once the format is released; before that, run ``tests.fixtures.make_journal``."""
     schema = resources.files("quorate.shards.database").joinpath("schema.sql").read_text()
-    bodies, dump = re.findall(r"(?s)\$\$(.*?)\$\$", schema.replace("@schema@", '"quorate"')), dump_of(FORMAT)
+    bodies, dump = re.findall(r"(?s)\$\$(.*?)\$\$", schema), dump_of(FORMAT)
     assert bodies
     assert [body for body in bodies if body not in dump] == []

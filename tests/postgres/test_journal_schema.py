@@ -1,8 +1,8 @@
-"""The functions of ``schema.sql`` admit one writer, and free only what no process needs."""
+"""The routines of ``schema.sql`` admit one writer, and free only what no process needs."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
@@ -13,6 +13,7 @@ from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import CLUSTER, Journals
 
+WAITING = "SELECT FROM pg_locks WHERE NOT granted"
 ISOLATIONS = "serializable", "repeatable read", "read committed"
 
 
@@ -35,44 +36,33 @@ def test_a_record_enters_only_behind_the_expected_one(journals):
     assert pen.seqs() == [1, 2]
 
 
-@pytest.mark.parametrize("is_pinned", [False, True], ids=["free", "pinned"])
-@pytest.mark.parametrize("second_turns", [False, True], ids=["appends", "turns"])
-@pytest.mark.parametrize("first_turns", [False, True], ids=["appends", "turns"])
-def test_of_two_writers_that_race_one_wins_and_the_other_leaves_nothing(
-    journals, first_turns, second_turns, is_pinned
-):
+def test_of_two_writers_that_race_one_wins_and_the_other_leaves_nothing(journals):
     first, second, watcher = journals.pen(), journals.pen(), journals.session()
-    base = first.copy()
-    second.look()
-    if is_pinned:
-        journals.pin()
-    first.sql("BEGIN")
-    seq = first.append(b"first", turns=first_turns)
-    with ThreadPoolExecutor(1) as pool:
-        late = pool.submit(second.append, b"second", turns=second_turns)
-        wait_until(lambda: late.done() or watcher.execute("SELECT FROM pg_locks WHERE NOT granted").rowcount)
-        first.sql("COMMIT")
+    with ThreadPoolExecutor(2) as pool:
+        go_on = journals.stall(first, "AFTER")
+        early = pool.submit(first.append)
+        wait_until(lambda: watcher.execute(WAITING).rowcount)
+        late = pool.submit(second.append)
+        wait_until(lambda: late.done() or watcher.execute(WAITING).rowcount == 2)
+        go_on()
+        assert early.result() == 2
         with pytest.raises(JournalError):
             late.result()
-    first.append(b"next")
-    records = [record for record in first.records() if record.seq >= base]
-    assert [record.seq for record in records] == list(range(base, seq + 2))
-    assert {record.writer for record in records} == {first.id}
+    assert [record.writer for record in second.records()[1:]] == [first.id]
 
 
-@pytest.mark.parametrize("copies", [0, 1, 2, 3])
-def test_a_writer_with_an_old_snapshot_is_refused_whatever_was_truncated_since(journals, copies):
-    pen, stale = journals.pen(), journals.pen()
-    pen.copy()
-    stale.look()
-    stale.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
-    for _ in range(copies):
-        pen.copy()
-    pen.append()
-    before = journals.parts()
-    with pytest.raises(JournalError):
-        stale.append(turns=True)
-    assert journals.parts() == before
+def test_a_writer_that_stalls_gets_no_number_that_was_used_and_deleted_meanwhile(journals):
+    stalled, pen, watcher = journals.pen(), journals.pen(), journals.session()
+    with ThreadPoolExecutor(1) as pool:
+        go_on = journals.stall(stalled, "BEFORE")
+        late = pool.submit(stalled.append)
+        wait_until(lambda: watcher.execute(WAITING).rowcount)
+        with suppress(JournalError):  # A deletion waits for the stalled writer in vain.
+            for _ in range(3):
+                pen.copy()
+        go_on()
+        with pytest.raises(JournalError, match="duplicate key"):
+            late.result()
 
 
 @pytest.mark.long("faults", but_first=True)
@@ -100,7 +90,7 @@ def test_writers_that_race_all_the_time_get_each_number_once(journals, isolation
     assert [(record.seq, record.writer) for record in journals.pen().records()[1:]] == won
 
 
-def test_a_turn_frees_only_what_lies_before_the_last_whole_copy(journals):
+def test_appends_delete_only_what_lies_before_the_last_two_whole_copies(journals):
     pen = journals.pen()
     first = pen.copy()
     assert pen.seqs() == [1, 2, 3]
@@ -108,83 +98,116 @@ def test_a_turn_frees_only_what_lies_before_the_last_whole_copy(journals):
     assert pen.seqs() == list(range(first, second + 2))
     for _ in range(3):  # Writers die before their copies are whole.
         last = pen.append(turns=True)
-        assert pen.seqs() == list(range(second, last + 1))
+        assert pen.seqs() == list(range(first, last + 1))
     whole = pen.copy()
-    last = pen.append(turns=True)
-    assert pen.seqs() == [whole, whole + 1, last]
+    assert pen.seqs() == list(range(second, whole + 2))
 
 
-def test_a_part_stays_while_it_has_the_first_record_of_the_last_copy(journals):
+@pytest.mark.parametrize(("count", "size"), [(450, 1), (6, 1 << 20)])
+def test_an_append_deletes_a_bounded_part_and_leaves_no_gap(journals, count, size):
     pen = journals.pen()
-    base = pen.append()
-    pen.append(turns=True, base=base)
-    last = pen.append(turns=True)
-    assert pen.seqs() == list(range(1, last + 1))
+    for _ in range(count):
+        pen.append(bytes(size))
+    needed = pen.copy()
+    pen.copy()
+    oldest = [pen.seqs()[0]]
+    while oldest[-1] < needed:
+        pen.append()
+        oldest.append(pen.seqs()[0])
+        assert oldest[-1] > oldest[-2]
+    assert (len(oldest) > 2, pen.seqs()) == (True, list(range(needed, pen.last.seq + 1)))
 
 
-def test_a_dump_keeps_its_records_while_the_journal_turns_in_two_further_parts(journals):
-    pen = journals.pen()
+def test_a_dump_keeps_its_records_while_the_journal_deletes_them_and_changes_no_table(journals):
+    pen, watcher = journals.pen(), journals.session()
+    tables = f"SELECT oid, relfilenode FROM pg_class WHERE relnamespace = '{journals.schema}'::regnamespace"
+    dumped = f"SELECT seq FROM {journals.schema}.journal ORDER BY 1"
     pen.copy()
-    pen.copy()
-    before, dump = journals.parts(), journals.pin()
-    dumped = f"SELECT seq FROM {journals.schema}.journal WHERE body IS NOT NULL ORDER BY 1"
+    before, dump = set(watcher.execute(tables)), journals.pin()
     seqs = dump.execute(dumped).fetchall()
     *_, former, last = (pen.copy() for _ in range(6))
-    assert journals.parts() == {**before, 2: [former, former + 1], 3: [last, last + 1]}
+    assert pen.seqs() == list(range(former, last + 2))
     assert dump.execute(dumped).fetchall() == seqs
-
-    dump.execute("ROLLBACK")
-    *_, former, last = (pen.copy() for _ in range(2))
-    assert journals.parts() == {0: [former, former + 1], 1: [last, last + 1]}
+    assert set(watcher.execute(tables)) == before
 
 
-def test_what_a_dump_has_kept_from_a_turn_is_freed_without_another_turn(journals):
+def test_vacuum_never_shortens_a_file(journals):
+    """That would take the lock which cancels dumps on replicas."""
+    pen, session = journals.pen(), journals.session()
+    for number in range(20):
+        pen.append(bytes(number * 10_000))
+        pen.look(Report(bytes([number]) * 16, "p", "", "standby", "", 1, CLUSTER, 0, 0))
+    sizes = f"""
+        SELECT pg_relation_size(oid), pg_relation_size(reltoastrelid) FROM pg_class
+        WHERE relnamespace = '{journals.schema}'::regnamespace AND relkind = 'r' ORDER BY relname"""
+    before = session.execute(sizes).fetchall()
+    for table in ("journal", "processes"):
+        session.execute(f"DELETE FROM {journals.schema}.{table}")
+        session.execute(f"VACUUM {journals.schema}.{table}")
+    assert session.execute(sizes).fetchall() == before
+
+
+@pytest.mark.parametrize("call", ["append", "look"])
+def test_a_client_that_vanishes_before_its_last_message_keeps_no_row_locked(journals, call):
+    def write(pen):
+        if call == "append":
+            return pen.append()
+        return pen.look(Report(bytes(16), "p", "", "standby", "", 1, CLUSTER, 0, 0))
+
+    lost, other, watcher = journals.pen(), journals.pen(), journals.session()
+    lost.look()
+    connection = lost.journal.connection
+    wire = connection._primary.connection.pgconn
+
+    def without_sync(sql, values):
+        wire.enter_pipeline_mode()
+        wire.send_query_params(sql, values, None, [1] * len(values))
+        wire.send_flush_request()
+        wire.flush()
+        raise JournalError("the host has vanished")
+
+    connection.run = without_sync
+    with pytest.raises(JournalError):
+        write(lost)
+    waits = "SELECT backend_xid, backend_xmin FROM pg_stat_activity WHERE state = %s AND wait_event = %s"
+    wait_until(lambda: watcher.execute(waits, ["active", "ClientRead"]).fetchall() == [(None, None)])
+    other.look()
+    write(other)
+
+
+def test_a_renamed_schema_keeps_its_own_records(journals):
+    former, name = journals.pen(), journals.schema
+    former.append(b"former")
+    journals.session().execute(f"ALTER SCHEMA {name} RENAME TO {name}_old")
+    present = journals.pen()
+    finish(present.journal.create(present.last))
+    journals.schema = f"{name}_old"
+    renamed = journals.pen()
+    assert renamed.look(Report(bytes(16), "p", "", "standby", "", 1, CLUSTER, 0, 0)).head.seq == 2
+    renamed.append(b"later")
+    assert [record.body for record in renamed.records()] == [b"first", b"former", b"later"]
+    assert (present.seqs(), present.look().reports) == ([1], [])
+
+
+def test_a_temporary_table_in_a_pooled_session_hides_no_table(journals):
     pen = journals.pen()
-    pen.copy()
-    dump = journals.pin()
-    *_, former, last = (pen.copy() for _ in range(2))
-    dump.execute("ROLLBACK")
-    wait_until(lambda: pen.append() and pen.seqs()[0] == former)
-    assert pen.seqs() == list(range(former, pen.last.seq + 1))
-
-    dump = journals.pin()  # Each turn meets a dump.
-    pen.copy()
-    dump.execute("ROLLBACK")
-    wait_until(lambda: pen.append() and sorted(journals.parts()) == [0, 1, 3, 4])
-    assert pen.seqs() == list(range(last, pen.last.seq + 1))
+    pen.sql("CREATE TEMPORARY TABLE journal (); CREATE TEMPORARY TABLE processes ()")
+    pen.append()
+    assert (pen.look().head.seq, pen.seqs()) == (2, [1, 2])
+    assert pen.sql("SHOW search_path") == [[b'"$user", public']]
 
 
-def test_no_part_is_dropped_under_a_dump_that_has_not_taken_its_locks_yet(journals):
-    pen, dump = journals.pen(), journals.pin()
-    pen.copy()
-    pen.copy()
-    dump.execute("ROLLBACK")
-    starting = journals.session("pg_dump")
-    *_, former, last = (pen.copy() for _ in range(2))
-    assert journals.parts() == {0: [former, former + 1], 1: [last, last + 1], 2: [], 3: []}
-    starting.close()
-    wait_until(lambda: pen.copy() and sorted(journals.parts()) == [0, 1])
-
-
-def test_a_turn_that_gets_no_new_part_goes_on_in_the_present_one(journals):
-    pen, vacuum = journals.pen(), journals.session()
-    vacuum.execute(f"BEGIN; LOCK {journals.schema}.journal IN SHARE UPDATE EXCLUSIVE MODE")
-    pen.copy()
-    assert journals.parts() == {0: [1, 2, 3], 1: []}
-
-
-def test_a_writer_that_wakes_after_its_part_was_truncated_is_refused(journals):
+def test_a_writer_that_wakes_after_its_records_were_deleted_is_refused(journals):
     frozen, pen = journals.pen(), journals.pen()
     frozen.append()
     pen.look()
     for _ in range(3):
         pen.copy()
-    before = journals.parts()
-    assert frozen.last.seq + 1 < pen.seqs()[0]
-    for turns in (False, True):
-        with pytest.raises(JournalError, match="does not end with the record"):
-            frozen.append(turns=turns)
-    assert journals.parts() == before
+    before = pen.seqs()
+    assert frozen.last.seq + 1 < before[0]
+    with pytest.raises(JournalError, match="does not end with the record"):
+        frozen.append()
+    assert pen.seqs() == before
 
 
 def test_an_append_whose_answer_is_lost_fails_and_the_next_statement_shows_it(journals):

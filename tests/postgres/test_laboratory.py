@@ -8,7 +8,7 @@ import pytest
 from quorate.bench.postgres import bound, pooler, server
 from quorate.bench.postgres.__main__ import main
 from quorate.bench.postgres.episode import play
-from quorate.bench.postgres.faults import THEMES, Theme
+from quorate.bench.postgres.faults import OF_THE_SERVER, THEMES, Theme
 from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 
@@ -27,6 +27,7 @@ def test_histories_on_postgres_are_valid_under_each_fault_and_work_goes_on(name,
     assert result.problems == []
     assert result.counts["faults"] == len(THEMES[name].faults)
     assert result.counts["histories valid"] == len(WORKLOADS)
+    assert result.counts["orders of neighbours"] or set(THEMES[name].faults) <= set(OF_THE_SERVER)
 
 
 @needs_a_server
@@ -46,6 +47,17 @@ def test_an_episode_fails_if_a_failover_that_was_declared_lossless_loses_writes(
 
     result = play(Theme((lose_writes,), ("--database-failover", "lossless")), ["counter"], "1", 0, tmp_path)
     assert "no write succeeds" in result.problems[0]
+
+
+@needs_a_server
+@pytest.mark.long("laboratory")
+@pytest.mark.parametrize(("statements", "problem"), [
+    ("BEGIN; LOCK quorate.processes; COMMIT", "the dump on the replica has failed"),
+    ("CREATE TABLE quorate.more (n int); INSERT INTO quorate.more VALUES (1)", "the subscriber has failed"),
+], ids=["lock", "table"])
+def test_an_episode_fails_if_it_disturbs_a_neighbour(tmp_path, statements, problem):
+    result = play(Theme((lambda site, *_: site.server.sql(statements),)), ["counter"], "1", 0, tmp_path)
+    assert problem in result.problems[0]
 
 
 @needs_a_server
@@ -73,7 +85,7 @@ def test_takeovers_are_measured_for_each_signal_and_load(capsys):
 @pytest.mark.parametrize(("words", "reason"), [
     (["faults", "--faults", "kill,flood"], "unknown fault 'flood': one of kill, "),
     (["faults", "--minutes", "0"], "above 0"),
-    (["bound", "--dumps", "quick"], "one of slow, parallel, often"),
+    (["bound", "--dumps", "quick"], "one of none, slow, parallel, often"),
     (["bound", "--value-bytes", "2"], "'2': expected 8 to "),
     (["takeover", "--trials", "0"], "above 0"),
 ])

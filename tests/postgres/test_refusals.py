@@ -2,15 +2,18 @@
 
 import pytest
 
+import quorate.blocking
 from quorate.bench.nodes.process import NodeProcess
 from quorate.bench.postgres.server import OWNER, PASSWORD
 from quorate.ops.cli import app
 from quorate.primitives.levels import LEVEL
 from quorate.shards.database import steps
-from quorate.shards.database.connection import BadUrl, parse_url
+from quorate.shards.database.journal import FORMAT
+from quorate.shards.database.url import BadUrl, parse_url
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.nodeprocess import refused
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 URL = "postgresql://app:s3cret@127.0.0.1:1/app"
@@ -26,7 +29,7 @@ URL = "postgresql://app:s3cret@127.0.0.1:1/app"
     (["--database", URL, "--database-schema", 'a"; DROP'], "expected up to 63 letters"),
     (["--database", ""], "--database is empty"),
     (["--database", "mysql://app:s3cret@db/app"], "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"),
-    (["--database", f"{URL}?sslmod=require"], "unknown parameter 'sslmod'"),
+    (["--database", f"{URL}?sslmod=require"], "parameter number 1 is unknown: did you mean sslmode?"),
     (["--name", "n1", "--data", "n1", "--takeover", "3"], "--takeover needs --database"),
     ([URL], "unexpected argument"),
     ([f"--databse={URL}"], "--databse"),
@@ -106,6 +109,36 @@ def test_a_role_that_cannot_create_schemas_can_use_one_that_it_owns(cluster, ser
 
 
 @pytest.mark.long("scenarios")
+def test_a_role_with_the_rights_that_the_refusal_names_serves_and_deletes_old_records(cluster, server):
+    cluster.start(0)
+    cluster.end(0)
+    server.sql(
+        f"CREATE ROLE worker LOGIN PASSWORD '{PASSWORD}'; "
+        f"REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA {cluster.schema} FROM PUBLIC; "
+        f"ALTER TABLE {cluster.schema}.processes ENABLE ROW LEVEL SECURITY"
+    )
+    url = server.url.replace(f"//{OWNER}:", "//worker:")
+    remedy = refused(cluster.launch(0, database=url)).rpartition("as its owner, run: ")[2]
+    assert f"GRANT SELECT, INSERT, UPDATE, DELETE ON {cluster.schema}.journal TO worker" in remedy
+    server.sql(f"SET ROLE {OWNER}; {remedy}")
+    cluster.start(0, database=url)
+    with quorate.blocking.connect(cluster.url) as client:
+        oldest = f"SELECT min(seq) FROM {cluster.schema}.journal"
+        large = client.value("large")
+        wait_until(lambda: [large.set(bytes(1_000_000)) for _ in range(10)] and server.sql(oldest) != "1")
+        assert client.status()["database"]["errors"] == 0
+
+
+@pytest.mark.long("scenarios")
+def test_a_server_that_withholds_its_timeline_is_refused_with_the_reason(tmp_path):
+    with a_server() as server, a_cluster(server.url, tmp_path) as cluster:
+        server.sql("REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn, pg_walfile_name FROM PUBLIC")
+        assert "Quorate calls pg_walfile_name()" in refused(cluster.launch(0))
+        server.sql("GRANT EXECUTE ON FUNCTION pg_walfile_name TO PUBLIC")
+        assert cluster.start(0).last_line().startswith("ready:")
+
+
+@pytest.mark.long("scenarios")
 def test_a_read_only_server_is_refused(cluster, server):
     with a_server(server) as replica:
         assert "read-only" in refused(cluster.launch(0, database=replica.url))
@@ -126,14 +159,14 @@ def test_a_later_release_is_refused_before_a_takeover(cluster, server):
     [body] = steps.bodies_of([steps.encode(steps.Identity(bytes(16), LEVEL + 1))])
     journal = f"{cluster.schema}.journal"
     server.sql(
-        f"INSERT INTO {journal} (seq, base, part, timeline, writer, cluster, body) SELECT seq + 1, base, "
-        f"part, timeline, writer, cluster, '\\x{body.hex()}' FROM {journal} ORDER BY seq DESC LIMIT 1"
+        f"INSERT INTO {journal} (seq, base, timeline, writer, cluster, body) SELECT seq + 1, base, "
+        f"timeline, writer, cluster, '\\x{body.hex()}' FROM {journal} ORDER BY seq DESC LIMIT 1"
     )
     newest = server.sql(f"SELECT max(seq) FROM {journal}")
     assert f"the cluster has level {LEVEL + 1}" in refused(cluster.launch(0))
     function = f"{cluster.schema}.journal_format()"
-    server.sql(f"CREATE OR REPLACE FUNCTION {function} RETURNS integer LANGUAGE sql AS 'SELECT 2'")
-    assert "has format 2" in refused(cluster.launch(0))
+    server.sql(f"CREATE OR REPLACE FUNCTION {function} RETURNS integer LANGUAGE sql AS 'SELECT {FORMAT + 1}'")
+    assert f"has format {FORMAT + 1}" in refused(cluster.launch(0))
     cluster.running.clear()
     assert server.sql(f"SELECT max(seq) FROM {journal}") == newest
 

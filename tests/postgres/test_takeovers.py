@@ -110,6 +110,6 @@ def test_a_server_that_takes_backslashes_for_escapes_keeps_a_journal(cluster, se
     cluster.start(0, database=url)
     cluster.start(1, database=url)
     with quorate.blocking.connect(cluster.url) as client:
-        cluster.end(0, signal.SIGKILL)  # The first append of each second looks for parts to free.
+        cluster.end(0, signal.SIGKILL)
         assert client.counter("visits").add(1) == 1
         assert client.status()["database"]["errors"] == 0

@@ -37,10 +37,10 @@ ROOMS: Final = (
 """The folders of ``shards``. Each one may import those before it."""
 
 CONFINED: Final = {
-    "cbor2": "primitives/wire/codec.py", "rocksdict": "shards/store/rocks.py",
-    "psycopg": "shards/database/connection.py",
+    "cbor2": ("primitives/wire/codec.py",), "rocksdict": ("shards/store/rocks.py",),
+    "psycopg": ("shards/database/connection.py", "shards/database/primary.py", "shards/database/url.py"),
 }
-"""Libraries that one file alone may import."""
+"""Libraries that only these files may import."""
 APART: Final = frozenset({"bench/peers/pipeline.py", "bench/peers/postgres_load.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
 
@@ -153,9 +153,9 @@ def wrong_doors(tree: Mapping[str, str]) -> list[str]:
 def strays(tree: Mapping[str, str]) -> list[str]:
     """Imports of a confined library outside its file."""
     return sorted({
-        f"{found.path}:{found.line}: {found.top} belongs to {CONFINED[found.top]}"
+        f"{found.path}:{found.line}: {found.top} belongs to {', '.join(CONFINED[found.top])}"
         for found in imports(tree)
-        if found.top in CONFINED and found.path != CONFINED[found.top] and found.path not in APART
+        if found.top in CONFINED and found.path not in CONFINED[found.top] and found.path not in APART
     })
 
 

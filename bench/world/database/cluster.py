@@ -147,7 +147,7 @@ class DatabaseCluster(Computers[bytes, Any]):
         points = {
             "committed": True, "taken_over": record.writer != self.server.rows[-2].record.writer,
             "in_message": is_cut, "copy_begun": record.turns, "repairing": is_repeated,
-            "in_copy": record.base < self.server.rows[-1].first,
+            "in_copy": record.base < self.server.rows[-1].began,
         }
         try:
             for point in (point for point, is_there in points.items() if is_there and node in self.processes):
@@ -291,7 +291,7 @@ def _memory() -> str | None:
 
 
 def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:
-    """Small sizes in most runs, so that copies, truncations and split messages happen within seconds."""
+    """Small sizes in most runs, so that copies, deletions and split messages happen within seconds."""
     settings = RoleSettings("", "", takeover_ms=random.choice((1000, 1000, 2000)), is_lossless=is_lossless)
     if random.random() < 0.1:
         return settings

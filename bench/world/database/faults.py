@@ -11,6 +11,7 @@ from quorate.bench.world.database.connection import Conditions, Quality
 from quorate.bench.world.database.server import Server
 from quorate.bench.world.faults import KINDS, Course, Kind, Nodes
 from quorate.bench.world.target import Details, Target
+from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import NodeId
 
 ASYNC_FAILOVER: Final = "async_failover"
@@ -148,14 +149,14 @@ def _stall(target: DatabaseTarget, details: Details) -> Course:
 
 
 def _dump(target: DatabaseTarget, details: Details) -> Course:
+    """A dump takes no lock that the journal waits for. It sees one moment, which must have a whole copy."""
     server = target.server
     if server.rows:
         target.say("a dump begins")
-        locked = {part.start for part in server.parts()}
-        server.dumps.append(locked)
+        if server.since(server.head.base, 1)[0].seq != server.head.base:
+            raise InvariantViolation(f"a dump lacks record {server.head.base}, the first of the last copy")
         yield None
         target.say("the dump ends")
-        server.dumps.remove(locked)
 
 
 def _fail_over(target: DatabaseTarget, details: Details) -> Course:

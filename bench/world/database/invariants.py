@@ -147,14 +147,13 @@ class JournalChecks:
         return steps.steps_of(bodies[::-1], last.seq)
 
     def _check_size(self) -> None:
-        """The bound is that of the manual, for each of the two parts. A takeover may interrupt a copy, which
-        then needs a part of its own. Parts that only a dump keeps do not count."""
+        """The bound is that of the manual: two whole copies with the writes behind them, and one that is
+        under way. A takeover may interrupt a copy, which then takes its space, too."""
         rows = self._server.rows
-        needed = rows[rows[-1].first - 1].record.base
-        first = min(part.start for part in self._server.parts() if part[-1] >= needed)
-        old, new = self._sums_at(first - 1), self._sums_at(len(rows))
-        parts = 2 + new.takeovers - old.takeovers
-        bound = parts * (3 * self._copy_bytes + 3 * self._turn_bytes // 2 + 3 * self._step_bytes)
+        old, new = self._sums_at(rows[-1].first - 1), self._sums_at(len(rows))
+        cycles = 2 + new.takeovers - old.takeovers
+        cycle = 3 * self._copy_bytes + 3 * self._turn_bytes // 2 + 3 * self._step_bytes
+        bound = cycles * cycle + self._copy_bytes + 2 * self._step_bytes
         if new.counted - old.counted > bound:
             raise InvariantViolation(
                 f"the journal has {new.counted - old.counted} bytes, more than its bound of {bound} for "

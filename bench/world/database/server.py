@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from quorate.bench.world.clock import Heap
@@ -14,14 +13,14 @@ SINCE_RECORDS: Final = 4000
 
 
 class Row(NamedTuple):
-    """A record, and the journal's parts after its commit. A failover thus takes truncations back, too."""
+    """A record, and the journal after its commit. A failover thus takes deletions back, too."""
 
     record: Record
     written_ms: int
-    closed: tuple[range, ...]
-    """The records in former parts that are not freed."""
     first: int
-    """The first record of the present part."""
+    """The oldest record that is not deleted."""
+    began: int
+    """The record with which the last copy began, whole or not."""
     total: int
     """The bytes of all records so far."""
 
@@ -39,14 +38,12 @@ class Server:
     def __init__(self, heap: Heap) -> None:
         self._heap: Final = heap
         self.rows: list[Row] = []
-        """Record ``n`` is at ``n - 1``, even if its part is freed."""
+        """Record ``n`` is at ``n - 1``, even if it is deleted."""
         self.timeline = 1
         self.replicated = 0
         """The newest record that a synchronous replica has."""
         self.former: Final[list[list[Row]]] = []
         """The rows of former primaries that had more than their successors."""
-        self.dumps: Final[list[set[int]]] = []
-        """For each running dump, the first records of the parts that it has locked."""
         self._reports: dict[bytes, _Stored] = {}
 
     @property
@@ -59,18 +56,13 @@ class Server:
             raise NoJournal("the schema has no journal")
         return self.rows[-1]
 
-    def parts(self) -> list[range]:
-        """The records of each part that has any."""
-        newest = self._newest()
-        return [*newest.closed, range(newest.first, len(self.rows) + 1)]
-
     # --- Statements ---------------------------------------------------------------------------------
 
     def create(self, first: Record) -> None:
         """If another process was quicker, its journal stays."""
         if not self.rows:
             record = first._replace(timeline=self.timeline)
-            self.rows.append(Row(record, self._heap.now_ms, (), 1, len(first.body) + RECORD_BYTES))
+            self.rows.append(Row(record, self._heap.now_ms, 1, 1, len(first.body) + RECORD_BYTES))
             self.replicated = 1
 
     def append(self, record: Record, former: bytes, timeline: int) -> None:
@@ -81,23 +73,20 @@ class Server:
         head = newest.record
         if head.seq != record.seq - 1 or head.writer != former:
             raise JournalError("the journal does not end with the record that this process expects")
-        closed, first = newest.closed, newest.first
-        if record.turns:
-            closed, first = (*self._kept(closed, record.base), range(first, record.seq)), record.seq
-        elif newest.written_ms // 1000 != self._heap.now_ms // 1000:
-            closed = self._kept(closed, self.rows[first - 1].record.base)
+        first = max(newest.first, self._needed(record))
         total = newest.total + len(record.body) + RECORD_BYTES
-        self.rows.append(Row(record, self._heap.now_ms, closed, first, total))
+        began = record.seq if record.turns else newest.began
+        self.rows.append(Row(record, self._heap.now_ms, first, began, total))
 
-    def _kept(self, parts: tuple[range, ...], needed: int) -> tuple[range, ...]:
-        """The parts that ``journal_free`` leaves."""
-        locked = {first for dump in self.dumps for first in dump}
-        return tuple(part for part in parts if part[-1] >= needed or part.start in locked)
+    def _needed(self, record: Record) -> int:
+        """Where the whole copy before the last one begins. PostgreSQL takes several appends to delete all
+        that lies before it."""
+        return self.rows[record.base - 2].record.base if record.base > 1 else 0
 
     def since(self, seq: int, count: int = SINCE_RECORDS) -> list[Record]:
         """``journal_since``, with at most ``count`` records."""
-        numbers = chain.from_iterable(range(max(seq, part.start), part.stop) for part in self.parts())
-        records = (self.rows[number - 1].record for number in islice(numbers, count))
+        start = max(seq, self._newest().first) - 1
+        records = (row.record for row in self.rows[start : start + count])
         return [one._replace(body=one.body if one.seq > seq else b"", turns=False) for one in records]
 
     def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
@@ -108,8 +97,7 @@ class Server:
             self._reports[report.id] = _Stored(report._replace(lag_ms=lag_ms), now_ms, len(rows))
         for gone in forget:
             self._reports.pop(gone, None)
-        size = sum(rows[part[-1] - 1].total - (rows[part[0] - 2].total if part[0] > 1 else 0)
-                   for part in self.parts())
+        size = newest.total - (rows[newest.first - 2].total if newest.first > 1 else 0)
         return Look(
             newest.record._replace(body=b"", turns=False), now_ms - newest.written_ms, self.timeline, False,
             size, [one.report._replace(silent_ms=now_ms - one.written_ms) for one in self._reports.values()],

@@ -194,7 +194,8 @@ groups:
           runbook: docs/runbook.md#quoratestandbylag
       - alert: QuorateJournalTooLarge
         expr: >-
-          quorate_database_journal_bytes > 2 * quorate_database_journal_bound_bytes and ignoring (role) quorate_database_role{role="active"} == 1
+          quorate_database_journal_bytes > 2 * quorate_database_journal_bound_bytes and delta(quorate_database_journal_bytes[5m]) > 0
+          and ignoring (role) quorate_database_role{role="active"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -356,17 +356,18 @@ tests:
             exp_annotations:
               summary: "the standby p1 is 30s behind the journal"
               runbook: docs/runbook.md#quoratestandbylag
-  # The journal may double during a dump. Only the active process raises the alert.
+  # Only the active process raises the alert, and only while the journal grows.
   - interval: 1m
     input_series:
-      - {series: 'quorate_database_journal_bytes{instance="p1",job="quorate"}', values: '400000000x20 1073741824x20'}
-      - {series: 'quorate_database_journal_bound_bytes{instance="p1",job="quorate"}', values: '209715200x41'}
-      - {series: 'quorate_database_role{instance="p1",job="quorate",role="active"}', values: '1x41'}
-      - {series: 'quorate_database_journal_bytes{instance="p2",job="quorate"}', values: '400000000x20 1073741824x20'}
+      - {series: 'quorate_database_journal_bytes{instance="p1",job="quorate"}', values: '400000000x20 1073741824+1x20 1073741844x10'}
+      - {series: 'quorate_database_journal_bound_bytes{instance="p1",job="quorate"}', values: '209715200x52'}
+      - {series: 'quorate_database_role{instance="p1",job="quorate",role="active"}', values: '1x52'}
+      - {series: 'quorate_database_journal_bytes{instance="p2",job="quorate"}', values: '400000000x20 1073741824+1x20'}
       - {series: 'quorate_database_journal_bound_bytes{instance="p2",job="quorate"}', values: '209715200x41'}
       - {series: 'quorate_database_role{instance="p2",job="quorate",role="active"}', values: '0x41'}
     alert_rule_test:
       - {eval_time: 20m, alertname: QuorateJournalTooLarge, exp_alerts: []}
+      - {eval_time: 50m, alertname: QuorateJournalTooLarge, exp_alerts: []}
       - eval_time: 40m
         alertname: QuorateJournalTooLarge
         exp_alerts:

@@ -170,10 +170,11 @@ def _about_database(database: Mapping[str, Any]) -> list[Reason]:
             _sentence(database["problem"]),
         ))
     size, bound = database["journal_bytes"], database["journal_bound_bytes"]
-    if size is not None and bound is not None and size > 2 * bound:  # It may double during a dump.
+    # Space that a long dump has once needed stays in the files, and is used again.
+    if size is not None and bound is not None and size > 2 * bound and database["journal_grows"]:
         found.append(Reason(
             "warning", f"The journal takes {size >> 20:,} MiB, over twice its bound of {bound >> 20:,} MiB.",
-            "A long transaction may be locking its tables. See docs/runbook.md#quoratejournaltoolarge.",
+            "A dump or a transaction may hold up vacuum. See docs/runbook.md#quoratejournaltoolarge.",
             "nodes",
         ))
     return found

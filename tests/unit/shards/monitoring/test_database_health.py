@@ -9,6 +9,7 @@ from quorate.ops.commands.cluster.condition import title
 from quorate.ops.commands.cluster.top_page import heading
 from quorate.primitives.levels import LEVEL
 from quorate.shards.admin.cluster_admin import ClusterAdministration, Refusal
+from quorate.shards.database.growth import VACUUM_MS, Growth
 from quorate.shards.database.journal import Look, Record, Report, objection
 from quorate.shards.database.roles import RoleSettings
 from quorate.shards.monitoring.dashboard.overview import Overview
@@ -33,7 +34,7 @@ def described(*others, size=MIB, **fields):
     """What the process p0 says while these other processes are listed."""
     roles = SimpleNamespace(**{
         "id": b"p0", "settings": RoleSettings("p0", "p0:1"), "role": "active", "problem": "",
-        "lost_writes": "", "takeovers": 1, "errors": 0, "recent_commits_us": [],
+        "lost_writes": "", "takeovers": 1, "errors": 0, "recent_commits_us": [], "growth": Growth(),
         "look": Look(HEAD, 0, 1, False, size, [report("p0"), *others]),
         "follower": SimpleNamespace(is_whole=True, cache=SimpleNamespace(copy_bytes=10 * MIB)), **fields,
     })
@@ -93,10 +94,15 @@ def test_lost_writes_and_an_unusable_database_are_bad():
 def test_the_journal_may_take_twice_the_bound_that_the_manual_states():
     page = " ".join((ROOT / "docs" / "postgres.md").read_text(encoding="utf-8").split())
     assert f"{journal_bound(1) - journal_bound(0)} times the store plus {journal_bound(0) // MIB} MiB" in page
-    most = 2 * journal_bound(10 * MIB)
-    assert health(described(report("p1"), size=most)) == {}
-    [text] = health(described(report("p1"), size=most + 1))
+    growth, most = Growth(), 2 * journal_bound(10 * MIB, 50 * MIB)
+    growth.note(0, 0, MIB)
+    growth.note(VACUUM_MS, 50 * MIB, most)
+    assert health(described(report("p1"), size=most, growth=growth)) == {}
+    [text] = health(described(report("p1"), size=most + 1, growth=growth))
     assert "over twice its bound" in text
+    growth.note(2 * VACUUM_MS, 60 * MIB, most)  # The dump has ended, and its space is used again.
+    assert growth.recent_bytes == 50 * MIB
+    assert health(described(report("p1"), size=most + 1, growth=growth)) == {}
 
 
 def test_a_process_that_loads_its_cache_knows_no_bound():

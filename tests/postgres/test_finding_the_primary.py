@@ -1,0 +1,137 @@
+"""Wherever psql can write, a process reaches the primary and commits."""
+
+import signal
+import subprocess
+from contextlib import closing
+
+import pytest
+
+import quorate.blocking
+from quorate.bench.postgres import pooler
+from quorate.bench.postgres.relay import Relay
+from quorate.bench.postgres.server import OWNER, PASSWORD, unprivileged, url_of
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.journal import JournalError, Refused
+from tests.helpers.databases import a_cluster, a_server
+from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S, wait_until
+from tests.postgres.journals import Journals
+
+pytestmark = pytest.mark.long("faults")
+FOR_EVER = f"?connect_timeout={10 * GUARD_S:.0f}"
+"""With this limit, and that of :func:`connect`, a test hangs if it waits for a silent host."""
+
+
+def connect(url):
+    return closing(Connection(url, 10 * GUARD_S))
+
+
+def port_of(connection):
+    return int(connection.run(b"SHOW port")[0][0])
+
+
+@pytest.fixture
+def pair():
+    with a_server() as primary, a_server(primary) as replica:
+        yield primary, replica
+
+
+@pytest.mark.parametrize("hosts", ["both", "a floating address"])
+def test_a_statement_at_a_silent_host_ends_once_its_successor_answers(pair, hosts):
+    primary, replica = pair
+    with closing(Relay(primary.port)) as relay:
+        url = url_of(relay.port, replica.port) if hosts == "both" else url_of(relay.port)
+        with connect(url + FOR_EVER) as connection:
+            assert port_of(connection) == primary.port
+            replica.promote()
+            if hosts == "both":
+                relay.hold()
+            else:
+                relay.lose_answers(then_end=False)
+                relay.target = replica.port
+            with pytest.raises(JournalError, match="a new primary answers"):
+                port_of(connection)
+            assert port_of(connection) == replica.port
+
+
+def test_a_slow_statement_goes_on_while_its_server_has_no_successor(pair):
+    with connect(url_of(*(one.port for one in pair))) as connection:
+        assert connection.run(b"SELECT 1 FROM pg_sleep(2)") == [[b"1"]]
+
+
+@pytest.mark.cluster
+def test_a_process_that_starts_during_a_failover_waits_for_its_end(pair, tmp_path):
+    primary, replica = pair
+    primary.stop(signal.SIGQUIT)
+    with a_cluster(url_of(primary.port, replica.port), tmp_path) as cluster:
+        process = cluster.launch(0)
+        cluster.wait_for_log(0, "it is read-only")
+        replica.promote()
+        assert process.wait_until_ready().startswith("ready:")
+
+
+def test_a_wrong_password_is_refused_even_if_another_host_is_down(server):
+    url = url_of(free_port(1), server.port).replace(PASSWORD, "wr0ng")
+    with connect(url) as connection, pytest.raises(Refused, match="check the password"):
+        port_of(connection)
+
+
+def test_the_hosts_of_a_service_file_are_searched_too(pair, tmp_path, monkeypatch):
+    primary, replica = pair
+    (tmp_path / "services").write_text(
+        f"[shop]\nhost=localhost,localhost\nport={replica.port},{primary.port}\n"
+        f"user={OWNER}\npassword={PASSWORD}\n"
+    )
+    monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
+    with connect("service=shop") as connection:
+        assert port_of(connection) == primary.port
+
+
+@pytest.mark.skipif(pooler.program() is None, reason=pooler.MISSING)
+def test_behind_pgbouncer_the_server_itself_says_whether_it_accepts_writes(pair):
+    _, replica = pair
+    with closing(pooler.Pooler(replica, free_port(1))) as bouncer:
+        with connect(f"{url_of(bouncer.port)}?target_session_attrs=read-write") as connection:
+            with pytest.raises(Refused, match="read-only"):
+                port_of(connection)
+            replica.promote()
+            assert port_of(connection) == replica.port
+        replica.stop()
+        bouncer.close()
+        bouncer.start()
+        for _ in range(2):  # pgbouncer first waits for its server, and then remembers that it is away.
+            with connect(url_of(bouncer.port)) as connection, pytest.raises(JournalError) as failed:
+                port_of(connection)
+            assert not isinstance(failed.value, Refused), "a process would not wait for the server"
+
+
+def test_commits_count_while_the_server_warns_of_a_wraparound(tmp_path):
+    with a_server(autovacuum="off", wal_level="logical") as server:
+        server.sql("SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')", database="postgres")
+        server.stop()
+        xid = 2**31 - (8 << 20)
+        server.run("pg_resetwal", "-x", str(xid), "-u", "400", str(server.data))
+        page = f"of={server.data}/pg_xact/{xid >> 20:04X}"
+        subprocess.run(["dd", "if=/dev/zero", page, "bs=256k", "count=1"], check=True, **unprivileged())
+        server.start()
+        with Journals(server) as journals:
+            warned = server.said().count("must be vacuumed")
+            assert journals.pen().append() == 2
+            assert server.said().count("must be vacuumed") > warned
+
+
+@pytest.mark.cluster
+def test_a_standby_serves_after_the_active_process_and_its_database_fall_silent_together(pair, tmp_path):
+    primary, replica = pair
+    with closing(Relay(primary.port)) as relay:
+        url = url_of(relay.port, replica.port) + FOR_EVER
+        with a_cluster(url, tmp_path, "--database-failover", "lossless") as cluster:
+            cluster.start(0)
+            cluster.start(1)
+            with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client, client.lock("a"):
+                cluster.end(0, signal.SIGKILL)
+                relay.hold()
+                written = primary.sql("SELECT pg_current_wal_flush_lsn()")
+                wait_until(lambda: replica.sql(f"SELECT pg_last_wal_receive_lsn() >= '{written}'") == "t")
+                replica.promote()
+                assert client.counter("visits").add(1) == 1

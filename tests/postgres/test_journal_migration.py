@@ -1,0 +1,119 @@
+"""A journal of format 1 gets today's format without a loss, and without stopping its neighbours."""
+
+import random
+import signal
+from contextlib import closing
+
+import pytest
+
+import quorate.blocking
+from quorate.bench.postgres.neighbours import Neighbours
+from quorate.bench.postgres.server import OWNER, PASSWORD
+from quorate.bench.postgres.writing import Writes, check_cluster
+from quorate.shards.database.journal import FORMAT, Refused, finish
+from tests.compat.former import ON_DATABASE, take_former_release
+from tests.helpers.chance import SEED
+from tests.helpers.databases import a_cluster, a_server
+from tests.helpers.devprocess import free_port
+from tests.helpers.devprocess import quorate as command
+from tests.helpers.nodeprocess import refused
+from tests.helpers.waiting import GUARD_S, wait_until
+from tests.postgres.journals import Journals
+from tests.postgres.test_journal_formats import dump_of
+
+
+@pytest.fixture
+def former(server):
+    """The journal of the dump of format 1, in the schema ``quorate``."""
+    server.sql("DROP SCHEMA IF EXISTS quorate CASCADE")
+    server.run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", server.url, stdin=dump_of(1))
+    with Journals(server) as journals:
+        journals.created, journals.schema = journals.schema, "quorate"
+        yield journals
+
+
+def definition(server, schema):
+    lines = server.run("pg_dump", "--schema-only", "-n", schema, "-d", server.url).splitlines()
+    # PostgreSQL 18 names the constraints NOT NULL after the partition.
+    return [
+        line.replace(schema, "").partition(" CONSTRAINT journal_")[0].partition(" NOT NULL")[0].rstrip(",")
+        for line in lines if not line.startswith(("\\", "--"))
+    ]
+
+
+def test_a_converted_schema_is_defined_as_a_new_one(former, server):
+    assert former.pen().journal.migrate()
+    assert definition(server, "quorate") == definition(server, former.created)
+
+
+@pytest.mark.parametrize("interrupted", [0, 1, 3])
+def test_the_conversion_keeps_all_records_from_the_last_whole_copy_on(former, interrupted):
+    pen, follower, chance = former.pen(), former.pen(), random.Random(SEED)
+    pen.look()
+    base = pen.copy()
+    for turns in [False, *[True, False] * interrupted]:
+        pen.append(chance.randbytes(10_000), turns=turns)
+    before = finish(follower.journal.since(base))
+    assert pen.journal.migrate()
+    assert finish(follower.journal.since(base)) == before
+    look = follower.look()
+    assert (look.format, look.is_copy, look.head.seq) == (FORMAT, False, pen.last.seq)
+    *_, kept, last = (pen.copy() for _ in range(2))
+    assert pen.seqs() == list(range(kept, last + 2))
+
+
+def test_the_conversion_waits_for_a_dump_and_keeps_the_rights_of_other_roles(former, server):
+    server.sql(f"CREATE ROLE reader LOGIN PASSWORD '{PASSWORD}'; GRANT USAGE ON SCHEMA quorate TO reader")
+    server.sql("GRANT SELECT, INSERT, UPDATE, DELETE ON quorate.journal, quorate.processes TO reader")
+    pen, other = former.pen(), former.pen(server.url.replace(f"//{OWNER}:", "//reader:"))
+    with pytest.raises(Refused, match="must own the schema and its tables"):
+        other.look()
+    for dump in (former.pin, lambda: former.session("pg_dump")):
+        with closing(dump()):
+            assert not pen.journal.migrate()
+            assert pen.look().format == 1
+    wait_until(pen.journal.migrate)
+    other.look()
+    other.append()
+
+
+@pytest.mark.cluster
+@pytest.mark.long("releases")
+def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_path):
+    code = take_former_release(tmp_path / "former", ON_DATABASE)
+    with (
+        a_server(wal_level="logical") as server, a_cluster(server.url, tmp_path) as cluster,
+        closing(Neighbours(free_port(2))) as neighbours,
+    ):
+        for number in range(3):
+            cluster.launch(number, code=code).wait_until_ready()
+        neighbours.begin(server, dumps=False)
+        with (
+            Writes(cluster.url, 16, 200_000, 3_000_000).running() as writes,
+            quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client, client.lock("held"),
+        ):
+
+            def goes_on_with(number):
+                count = writes.count
+                wait_until(lambda: writes.check() or writes.count > count + 20)
+                assert client.status()["database"].get("journal_format", 1) == number
+
+            for number in (1, 0, 2):
+                cluster.end(number)
+                cluster.start(number)
+                goes_on_with(1)
+            cluster.end(2)
+            cluster.launch(2, code=code).wait_until_ready()  # The way back is still open.
+            assert command("cluster", "upgrade", url=cluster.url).returncode != 0
+            cluster.end(2)
+            wait_until(lambda: command("cluster", "upgrade", url=cluster.url).returncode == 0)
+            cluster.wait_for_log(cluster.active(), f"the journal now has format {FORMAT}")
+            goes_on_with(FORMAT)
+            assert f"has format {FORMAT}" in refused(cluster.launch(2, code=code))
+            del cluster.running[2]
+            cluster.end(cluster.active(), signal.SIGKILL)
+            goes_on_with(FORMAT)
+        cluster.stop()
+        cluster.start(0)
+        check_cluster(cluster.url, writes.acknowledged)
+        assert neighbours.finish()
