@@ -39,7 +39,7 @@ _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
 _PASSWORD: Final = re.compile(
     r"(postgres[\w+]{0,16}:/{1,2}+)(?!USER:PASSWORD@|db/app$)(?:.{0,200}@)?.*?(?=['\"](?:[;:,)\s]|$)|: |$)"
-    r"|(\bpassword=)\S+",
+    r"|(password ?= ?)(?:'(?:\\.|[^'\\])*'|\S+)",
     re.IGNORECASE | re.MULTILINE,
 )
 """The URL of a database, also one that was read as a path, or the password in a list of parameters. Any part

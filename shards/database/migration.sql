@@ -11,10 +11,14 @@ DECLARE
 BEGIN
     -- A dump that has just started fails if a table disappears before it is locked. A parallel one also fails
     -- if another session waits for this lock.
-    IF EXISTS (
+    IF journal_format() <> 1 OR EXISTS (
         SELECT FROM pg_stat_activity WHERE application_name = 'pg_dump' AND datname = current_database()
     ) THEN
         RETURN;
+    END IF;
+    -- The last step would find that too, but only after calls have waited for all others.
+    IF EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_rewrite'::regclass AND refobjid = 'journal'::regclass) THEN
+        RAISE 'a view depends on the table journal: drop it, and create it again afterwards';
     END IF;
     BEGIN
         LOCK TABLE journal NOWAIT;

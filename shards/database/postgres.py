@@ -161,14 +161,24 @@ class PostgresJournal:
 
     def _script(self, sql: str) -> None:
         """Runs statements in the schema. They are one message, so their commit waits for no other one."""
-        settings = f"SET LOCAL search_path = {self._quoted}; SET LOCAL lock_timeout = '1s'"
+        settings = f"SET LOCAL search_path = {self._quoted}, pg_temp; SET LOCAL lock_timeout = '1s'"
         self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
 
     def migrate(self) -> bool:
         """Converts format 1. Returns False if the tables are in use. Raises :class:`JournalError`."""
         self._format = 0
         self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
-        return self._read_format() != 1
+        if self._read_format() == 1:
+            return False
+        self._warn_of_subscribers("drop the schema there, and load")
+        return True
+
+    def _warn_of_subscribers(self, remedy: str) -> None:
+        if is_published(self.connection):
+            log.warning(
+                f"{self._where} has new tables, which each subscriber of all tables needs: {remedy} "
+                f"the output of `pg_dump --schema-only --schema {self.schema}`"
+            )
 
     async def create(self, first: Record) -> None:
         """Creates the schema unless it exists, so a role that may not create schemas can use its own. The
@@ -182,6 +192,8 @@ class PostgresJournal:
         try:
             self._script("".join([
                 "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
+                # This fails if the role may not use the schema. The path would then lead to temporary tables.
+                f"SELECT to_regclass('{self._quoted}.journal');",
                 _source("tables.sql"), _source("schema.sql"),
                 "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
                 f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
@@ -194,11 +206,7 @@ class PostgresJournal:
             if self._ask(_FIND)[0][1] != _YES:
                 raise
             return
-        if is_published(self.connection):
-            log.warning(
-                f"{self._where} has new tables, and each subscriber of all tables waits until it has them: "
-                f"load the output of `pg_dump --schema-only --schema {self.schema}` there"
-            )
+        self._warn_of_subscribers("there, load")
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
         if report is not None and report.ports:
@@ -207,6 +215,7 @@ class PostgresJournal:
         [[answer]] = self._run("look", values)
         seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
+        size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
         return Look(head, age_ms, timeline, is_copy, size, [_report(one) for one in reports], self._format)
 
     async def since(self, seq: int) -> Sequence[Record]:

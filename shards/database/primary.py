@@ -44,9 +44,15 @@ _UNSUPPORTED: Final = (b"0A000", b"42501", b"42883", b"55000")
 """The codes with which a server lacks a function, or withholds it."""
 _PASSING: Final = re.compile(
     "too many|slots are reserved|no more connections|server_login_retry|cannot connect to server|_timeout$"
-    "|server conn crashed"
+    "|server conn crashed|the database system is|terminating connection"
 )
-"""Refusals that end by themselves: of a full server, and of pgbouncer while its server is away."""
+"""Refusals that end by themselves: of a server that is full or restarts, and of pgbouncer meanwhile."""
+_FINAL: Final = re.compile(
+    "authentication failed|no password|does not exist|no such (database|user)|pg_hba.conf|permission denied"
+    "|not permitted|certificate|SSL (was )?required|invalid |unrecognized |unsupported |service file"
+    "|definition of service|could not parse"
+)
+"""Refusals that last until an operator changes something."""
 
 Parameters = Mapping[str, str]
 
@@ -188,7 +194,8 @@ def _dial_host(host: Parameters, round_number: int) -> Primary:
             return _dial(addresses[at % len(addresses)])
         except JournalError as error:
             errors.append(error)
-    raise max(errors, key=lambda error: (isinstance(error, Refused), isinstance(error, _ReadOnly)))
+    # If one address is a replica and another is down, the primary may be failing over.
+    raise max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
 
 
 def _dial(address: Parameters) -> Primary:
@@ -208,26 +215,20 @@ def _dial(address: Parameters) -> Primary:
         raise
 
 
-def _connect(address: Parameters, *, is_up: bool = False) -> psycopg.Connection[Any]:
-    """libpq gives no code for a failed connection. A server that is up and still refuses does so for good."""
-    conninfo = make_conninfo("", **address)
+def _connect(address: Parameters) -> psycopg.Connection[Any]:
+    """libpq gives no code for a failed connection, and its ping stops all threads while a host is silent.
+    So the words decide whether a refusal is final. In doubt a process waits, and logs them."""
     try:
-        return psycopg.connect(conninfo, autocommit=True)
-    except psycopg.ProgrammingError as error:  # A bad value in the URL.
-        raise Refused(_reason(str(error), address)) from None
+        return psycopg.connect(make_conninfo("", **address), autocommit=True)
     except psycopg.Error as error:
-        said, is_timeout = str(error), isinstance(error, psycopg.errors.ConnectionTimeout)
+        said = str(error)
+        # The server may speak another language. It puts two spaces before its own words.
+        is_after_password = error.pgconn is not None and error.pgconn.used_password and ":  " in said
+        is_final = isinstance(error, psycopg.ProgrammingError) or is_after_password or _FINAL.search(said)
     text = _reason(said, address)
     if re.search("password authentication|no password|SASL authentication", said):
         text = f"{text}; check the password in the URL, in PGPASSWORD or in the password file"
-    if is_timeout or _PASSING.search(said):
-        raise JournalError(text)
-    answer = pq.Ping.OK if is_up else pq.PGconn.ping(conninfo.encode())
-    if is_up or answer == pq.Ping.NO_ATTEMPT or re.search("certificate|SSL was required", said):
-        raise Refused(text)
-    if answer == pq.Ping.OK:
-        return _connect(address, is_up=True)
-    raise JournalError(text)
+    raise (Refused if is_final and not _PASSING.search(said) else JournalError)(text)
 
 
 def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:

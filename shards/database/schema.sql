@@ -108,7 +108,7 @@ DECLARE
     size bigint := 0;
 BEGIN
     -- A reader that vanishes keeps its snapshot, and so holds up vacuum in all tables, until TCP gives up.
-    PERFORM set_config('search_path', path, true), set_config('tcp_user_timeout', '60000', true),
+    PERFORM set_config('search_path', path, true),
         set_config('tcp_keepalives_idle', '30', true), set_config('tcp_keepalives_interval', '10', true);
     PERFORM journal_begin();
     IF NOT EXISTS (SELECT FROM journal j WHERE j.seq = first_seq) THEN

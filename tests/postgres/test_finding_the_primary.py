@@ -1,6 +1,7 @@
 """Wherever psql can write, a process reaches the primary and commits."""
 
 import signal
+import socket
 import subprocess
 from contextlib import closing
 
@@ -68,6 +69,24 @@ def test_a_process_that_starts_during_a_failover_waits_for_its_end(pair, tmp_pat
         cluster.wait_for_log(0, "it is read-only")
         replica.promote()
         assert process.wait_until_ready().startswith("ready:")
+
+
+def test_a_name_for_a_replica_and_a_host_that_is_down_is_no_final_refusal(pair, monkeypatch):
+    resolve = socket.getaddrinfo
+    both = [*resolve("127.0.0.1", None), *resolve("127.0.0.2", None)]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: both)
+    with connect(pair[1].url.replace("127.0.0.1", "db")) as connection, pytest.raises(JournalError) as failed:
+        port_of(connection)
+    assert not isinstance(failed.value, Refused)
+
+
+@pytest.mark.parametrize(("right", "wrong"), [
+    (f"/{OWNER}:", "/nobody:"), (f":{PASSWORD}@", "@"), ("?", "x?"), ("?", "?sslmode=always"),
+    ("?", "?options=-c%20colour%3Dred"), ("?", "?service=none"), ("?", "?sslmode=require"),
+])
+def test_what_only_an_operator_can_mend_is_a_final_refusal(server, right, wrong):
+    with connect(f"{server.url}?".replace(right, wrong)) as connection, pytest.raises(Refused):
+        port_of(connection)
 
 
 def test_a_wrong_password_is_refused_even_if_another_host_is_down(server):

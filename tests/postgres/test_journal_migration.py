@@ -2,7 +2,8 @@
 
 import random
 import signal
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 
 import pytest
 
@@ -10,7 +11,7 @@ import quorate.blocking
 from quorate.bench.postgres.neighbours import Neighbours
 from quorate.bench.postgres.server import OWNER, PASSWORD
 from quorate.bench.postgres.writing import Writes, check_cluster
-from quorate.shards.database.journal import FORMAT, Refused, finish
+from quorate.shards.database.journal import FORMAT, JournalError, Refused, finish
 from tests.compat.former import ON_DATABASE, take_former_release
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster, a_server
@@ -20,6 +21,7 @@ from tests.helpers.nodeprocess import refused
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.postgres.journals import Journals
 from tests.postgres.test_journal_formats import dump_of
+from tests.postgres.test_journal_schema import WAITING
 
 
 @pytest.fixture
@@ -75,6 +77,19 @@ def test_the_conversion_waits_for_a_dump_and_keeps_the_rights_of_other_roles(for
     wait_until(pen.journal.migrate)
     other.look()
     other.append()
+
+
+def test_a_report_that_has_waited_for_the_conversion_has_a_size(former):
+    pen, waiting, watcher = former.pen(), former.pen(), former.session()
+    waiting.look()
+    pen.sql("BEGIN")
+    assert pen.journal.migrate()
+    with ThreadPoolExecutor(1) as pool:
+        looked = pool.submit(waiting.look)
+        wait_until(lambda: looked.done() or watcher.execute(WAITING).rowcount)
+        pen.sql("COMMIT")
+        with suppress(JournalError):  # It waits for a second at most.
+            assert looked.result().size >= 0
 
 
 @pytest.mark.cluster
