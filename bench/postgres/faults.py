@@ -9,8 +9,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, NamedTuple
 
-import quorate.blocking
 from quorate.bench.postgres.site import Site, wait_until
+from quorate.router.blocking.client import connect
 
 TAKEOVER: Final = r"this process is active"
 REPAIR: Final = r"the database had lost (\d+) records"
@@ -128,7 +128,7 @@ def kill_pooler(site: Site, random: Random, active: int) -> None:
 def churn(site: Site, random: Random, active: int) -> None:
     """Writes until the journal has deleted all records that it has now, and vacuums it."""
     newest = site.server.sql("SELECT max(seq) FROM quorate.journal")
-    with quorate.blocking.connect(site.processes.url) as client:
+    with connect(site.processes.url) as client:
 
         def is_deleted() -> bool:
             for _ in range(5):

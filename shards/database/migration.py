@@ -10,12 +10,12 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_OF_PLAIN_JOURNAL
 from quorate.shards.database.journal import FORMAT, JournalError
 from quorate.shards.database.ports import Ports
 from quorate.shards.database.postgres import PostgresJournal
 from quorate.shards.database.roles import ACTIVE, SILENT_MS, Roles
 
-LEVEL_OF_FORMAT_2: Final = 12
 RETRY_S: Final = 60.0
 """After an error."""
 
@@ -53,5 +53,5 @@ class Migration:
         # Some releases know the level, but not the format.
         silent_ms = max(SILENT_MS, roles.settings.takeover_ms)
         formats = [Ports.decode(one.ports).format for one in look.reports if one.silent_ms <= silent_ms]
-        is_agreed = cache.identity.level >= LEVEL_OF_FORMAT_2 and all(one >= FORMAT for one in formats)
+        is_agreed = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL and min(formats, default=FORMAT) >= FORMAT
         return is_agreed and time.monotonic() >= self._due_s
