@@ -7,6 +7,7 @@ DO $migration$
 DECLARE
     kept regclass;
     newest bigint;
+    owner regrole;
     one record;
 BEGIN
     -- A dump that has just started fails if a table disappears before it is locked. A parallel one also fails
@@ -56,4 +57,11 @@ BEGIN
     DROP FUNCTION journal_append, journal_since, journal_look, journal_free, journal_add_part, journal_timeline;
 
     @schema.sql@
+
+    -- This process may have logged in as a member of the owner, which must still be able to restore dumps.
+    owner := (SELECT relowner FROM pg_class WHERE oid = 'processes'::regclass);
+    EXECUTE format('ALTER TABLE journal OWNER TO %s', owner);
+    FOR one IN SELECT unnest('{begin,first,append,since,look}'::text[]) AS name LOOP
+        EXECUTE format('ALTER ROUTINE journal_%s OWNER TO %s', one.name, owner);
+    END LOOP;
 END $migration$;

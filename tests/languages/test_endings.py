@@ -65,6 +65,8 @@ def allowed(row, kind, language, form):
     ends = [ends for kinds, ends in row.items() if kind in kinds][-1].split(", ")
     if ends[0].startswith(("TimedOut", "Cancelled")) and (kind, language) == ("release", "go"):
         return ["TimedOut ambiguous", UNKNOWN]  # It takes no context, and waits for the session's timeout.
+    if ends == ["TimedOut ambiguous"] and kind == "bulk write":
+        return [*ends, "TimedOut safe"]  # On a busy machine its limit passes while it is being encoded.
     if ends == [UNKNOWN] and kind == "release":
         return [UNKNOWN, "TimedOut ambiguous"]  # Its own limit and the session end at the same time.
     if ends[0].startswith("Cancelled") and form == "async":

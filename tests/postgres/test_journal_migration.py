@@ -43,8 +43,9 @@ def definition(server, schema):
     ]
 
 
-def test_a_converted_schema_is_defined_as_a_new_one(former, server):
-    assert former.pen().journal.migrate()
+def test_a_converted_schema_is_defined_and_owned_as_a_new_one(former, server):
+    server.sql(f"CREATE ROLE member LOGIN PASSWORD '{PASSWORD}' IN ROLE {OWNER}")
+    assert former.pen(server.url.replace(f"//{OWNER}:", "//member:")).journal.migrate()
     assert definition(server, "quorate") == definition(server, former.created)
 
 
