@@ -49,6 +49,7 @@ class Connection:
         self._patience_s: Final = patience_s
         self._limits_s: Final[dict[bytes, float]] = {}
         self._primary: Primary | None = None
+        self._timeline = 0
         self._socket: socket.socket | None = None
         """A copy of the connection's socket, for the other threads."""
         self._lock: Final = threading.Lock()
@@ -127,14 +128,14 @@ class Connection:
         return f"database {self.place}: {one_line(said)}"
 
     def _connect(self) -> Primary:
-        primary = find_primary(self._parameters, lambda: time.monotonic() >= self._end_s)
+        primary = find_primary(self._parameters, self._timeline, lambda: time.monotonic() >= self._end_s)
         if primary is None:
             raise JournalError(self._text("no connection before this process stopped"))
         connection = primary.connection
         connection.add_notice_handler(self._notice)
         with self._lock:
             self._primary, self._socket = primary, socket.socket(fileno=os.dup(connection.fileno()))
-        self.place, self._successor = primary.place, ""
+        self.place, self._timeline, self._successor = primary.place, primary.timeline, ""
         if connection.info.parameter_status("standard_conforming_strings") != "on":
             self.run(b"SET standard_conforming_strings = on")  # pgbouncer keeps this setting for its client.
         return primary
@@ -160,11 +161,10 @@ class Connection:
             if former is None or self._is_answering():
                 continue
             with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
-                if found := find_primary(self._parameters, self._is_answering):
+                if found := find_primary(self._parameters, former.timeline, self._is_answering):
                     found.connection.close()
-                    is_successor = found.started != former.started and found.timeline >= former.timeline
                     with self._lock:
-                        if is_successor and self._primary is former:
+                        if found.started != former.started and self._primary is former:
                             self._successor = found.place
                             self._shut_down()
             self._closed.wait(ROUND_S - _WATCH_S)

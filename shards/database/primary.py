@@ -34,7 +34,8 @@ READ_ONLY: Final = "the server is read-only: name the primary server, or list al
 _TRIES_MAX: Final = 8
 """At a time, for one host."""
 _OTHERS_S: Final = 0.15
-"""After a primary has answered, the other hosts have this time to show a later timeline."""
+"""After a primary has answered, the other hosts have this time to show a later timeline. A process that
+knows no timeline yet gives them ``CONNECT_S``, since it could not tell a former primary."""
 _POLL_S: Final = 0.05
 _ASK: Final = b"""
 SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
@@ -72,10 +73,10 @@ class _ReadOnly(JournalError):
     """The server is a replica."""
 
 
-def find_primary(parameters: Parameters, gives_up: Callable[[], bool]) -> Primary | None:
-    """Connects to the primary. None once ``gives_up`` is true. Raises :class:`JournalError` if all hosts
-    fail."""
-    with closing(_Search(parameters)) as search:
+def find_primary(parameters: Parameters, timeline: int, gives_up: Callable[[], bool]) -> Primary | None:
+    """Connects to the primary. ``timeline``: that of the last one; 0 if there was none. None once
+    ``gives_up`` is true. Raises :class:`JournalError` if all hosts fail."""
+    with closing(_Search(parameters, timeline)) as search:
         while (found := search.poll()) is None and not gives_up():
             pass
         return found
@@ -84,8 +85,9 @@ def find_primary(parameters: Parameters, gives_up: Callable[[], bool]) -> Primar
 class _Search:
     """Dials on other threads, since neither libpq nor the resolver can be interrupted."""
 
-    def __init__(self, parameters: Parameters) -> None:
+    def __init__(self, parameters: Parameters, timeline: int) -> None:
         self._parameters: Final = parameters
+        self._timeline: Final = timeline
         self._hosts: Final = _hosts_of(parameters)
         self._changed: Final = threading.Condition()
         self._tries: Final = [0] * len(self._hosts)
@@ -124,7 +126,7 @@ class _Search:
     def _try(self, number: int, round_number: int) -> None:
         outcome: Primary | BaseException
         try:
-            outcome = _dial_host(self._hosts[number], round_number)
+            outcome = _dial_host(self._hosts[number], self._timeline, round_number)
         except BaseException as error:
             outcome = error
         with self._changed:
@@ -136,7 +138,8 @@ class _Search:
                 outcome.connection.close()
             else:
                 self._found[number] = outcome
-                self._choice_s = min(self._choice_s, time.monotonic() + _OTHERS_S)
+                wait_s = _OTHERS_S if self._timeline else CONNECT_S
+                self._choice_s = min(self._choice_s, time.monotonic() + wait_s)
             self._changed.notify()
 
     def _failure(self) -> BaseException:
@@ -178,7 +181,7 @@ def _hosts_of(given: Parameters) -> list[Parameters]:
     return [{**parameters, **{name: values[at] for name, values in lists.items()}} for at in range(count)]
 
 
-def _dial_host(host: Parameters, round_number: int) -> Primary:
+def _dial_host(host: Parameters, timeline: int, round_number: int) -> Primary:
     """Tries the addresses of a host. Each round begins with another one, since one may be silent."""
     name, addresses = host.get("host", ""), [host]
     if name and not name.startswith(("/", "@")) and not host.get("hostaddr"):
@@ -191,25 +194,30 @@ def _dial_host(host: Parameters, round_number: int) -> Primary:
     errors: list[JournalError] = []
     for at in range(round_number, round_number + len(addresses)):
         try:
-            return _dial(addresses[at % len(addresses)])
+            return _dial(addresses[at % len(addresses)], timeline)
         except JournalError as error:
             errors.append(error)
     # If one address is a replica and another is down, the primary may be failing over.
     raise max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
 
 
-def _dial(address: Parameters) -> Primary:
+def _dial(address: Parameters, known: int) -> Primary:
     connection = _connect(address)
     try:
         version = connection.info.server_version // 10_000
         if version < VERSION_MIN:
             raise Refused(f"the server runs PostgreSQL {version}; use {VERSION_MIN} or later")
-        is_read_only, started, timeline = _ask(connection.pgconn, address)
+        is_read_only, started, file = _ask(connection.pgconn, address)
         if is_read_only == b"on":
             raise _ReadOnly("it is read-only")
-        info = connection.info
+        timeline, info = int(file, 16), connection.info
+        if timeline < known:
+            raise JournalError(
+                f"it is on timeline {timeline}, not {known}, and so may be a former primary; if it was "
+                "restored or upgraded, stop all processes and run `quorate recover --database`"
+            )
         place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
-        return Primary(connection, place, int(timeline, 16), started)
+        return Primary(connection, place, timeline, started)
     except BaseException:
         connection.close()
         raise

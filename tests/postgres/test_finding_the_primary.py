@@ -3,6 +3,7 @@
 import signal
 import socket
 import subprocess
+import threading
 from contextlib import closing
 
 import pytest
@@ -53,6 +54,22 @@ def test_a_statement_at_a_silent_host_ends_once_its_successor_answers(pair, host
             with pytest.raises(JournalError, match="a new primary answers"):
                 port_of(connection)
             assert port_of(connection) == replica.port
+
+
+def test_a_former_primary_is_avoided_even_while_its_successor_is_slow_or_down(pair):
+    former, present = pair
+    present.promote()
+    with closing(Relay(present.port)) as relay, connect(url_of(former.port, relay.port)) as connection:
+        relay.hold()
+        threading.Timer(1, relay.heal).start()  # The length of the fault.
+        assert port_of(connection) == present.port
+        relay.drop()
+        with pytest.raises(JournalError):
+            port_of(connection)
+        with pytest.raises(JournalError, match="may be a former primary"):
+            port_of(connection)
+        relay.heal()
+        assert port_of(connection) == present.port
 
 
 def test_a_slow_statement_goes_on_while_its_server_has_no_successor(pair):
