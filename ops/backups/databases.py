@@ -102,8 +102,7 @@ def _check_unused(journal: PostgresJournal) -> Look | None:
     if look.head.base:
         raise Failure(
             f"the schema {journal.schema} has cluster {look.head.cluster.hex()} already: choose another "
-            "--database-schema, or stop its processes and delete it with "
-            f'DROP SCHEMA "{journal.schema}" CASCADE'
+            f"--database-schema, or stop its processes and delete it with {journal.removal}"
         )
     return look
 
@@ -123,7 +122,7 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | No
             raise Failure("the journal's last copy is not whole: restore another dump, or a backup")
         cache.store.load()
         if not cache.store.replicas():
-            raise Failure(f'the cluster has never served: delete it with DROP SCHEMA "{schema}" CASCADE')
+            raise Failure(f"the cluster has never served: delete it with {journal.removal}")
         survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
         _describe(look)
         if not is_confirmed():

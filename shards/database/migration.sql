@@ -54,7 +54,14 @@ BEGIN
     END LOOP;
     DROP TABLE journal_former;
     -- An older process that is still connected then fails, connects again, and finds the new format.
-    DROP FUNCTION journal_append, journal_since, journal_look, journal_free, journal_add_part, journal_timeline;
+    -- Restoring an old dump over format 2 leaves the routines of both.
+    FOR one IN
+        SELECT oid::regprocedure AS name FROM pg_proc
+        WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'journal'::regclass)
+        AND proname ~ '^journal_(append|since|look|free|add_part|timeline|begin|first)$'
+    LOOP
+        EXECUTE format('DROP ROUTINE %s', one.name);
+    END LOOP;
 
     @schema.sql@
 

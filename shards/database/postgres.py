@@ -34,6 +34,12 @@ SELECT n.oid IS NOT NULL,
     EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname IN ('journal', 'processes'))
 FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1::text
 """
+_NAMESAKE: Final = b"""
+SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
+WHERE lower(nspname) = $1::text AND proname = 'journal_format' AND nspname <> $1::text
+"""
+_ROUTINES: Final = ("format", "begin", "first", "append", "since", "look", "free", "add_part", "timeline")
+"""Of all formats."""
 _LACKED: Final = b"""
 WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
 tables AS (
@@ -62,7 +68,7 @@ SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
         AND NOT pg_has_role(relowner, 'USAGE')),
     NOT EXISTS (
-        SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_append'
+        SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_append' AND prokind = 'f'
         AND strpos(prosrc, 'FROM "' || nspname || '".journal ') = 0)
 FROM pg_namespace n WHERE nspname = $1::text
 """
@@ -105,6 +111,13 @@ class PostgresJournal:
     def _where(self) -> str:
         return f"the schema {self.schema} of database {self.connection.place}"
 
+    @property
+    def removal(self) -> str:
+        """The statements that delete the cluster, and nothing else that the schema has."""
+        routines = ", ".join(f"{self._quoted}.journal_{name}" for name in _ROUTINES)
+        tables = f"{self._quoted}.journal, {self._quoted}.processes"
+        return f"DROP TABLE {tables}; DROP ROUTINE IF EXISTS {routines}"
+
     def _run(self, name: str, values: Sequence[bytes], of_format_1: Sequence[bytes] = ()) -> Rows:
         if not (self._format and self.connection.is_connected):
             self._format = 0
@@ -133,6 +146,11 @@ class PostgresJournal:
             if has_tables == _YES:
                 raise Incompatible(
                     f"{self._where} has tables of another program: choose another --database-schema"
+                )
+            for [name] in self._ask(_NAMESAKE):
+                raise Incompatible(
+                    f"{self._where} has no journal, but {name.decode()} has one, and --database-schema counts "
+                    f'in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted}'
                 )
             raise NoJournal(f"{self._where} has no journal")
         if lacked := self._ask(_LACKED):
@@ -170,7 +188,7 @@ class PostgresJournal:
         self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
         if self._read_format() == 1:
             return False
-        self._warn_of_subscribers("drop the schema there, and load")
+        self._warn_of_subscribers(f"there, run `{self.removal}`, and load")
         return True
 
     def _warn_of_subscribers(self, remedy: str) -> None:

@@ -80,6 +80,15 @@ def test_the_conversion_waits_for_a_dump_and_keeps_the_rights_of_other_roles(for
     other.append()
 
 
+def test_an_old_dump_that_is_restored_over_todays_format_is_converted_again(former, server):
+    server.run("pg_dump", "-Fc", "-n", "quorate", "-f", "old.dump", "-d", server.url)
+    assert former.pen().journal.migrate()
+    with pytest.raises(RuntimeError, match="cannot drop schema"):
+        server.run("pg_restore", "--clean", "--if-exists", "-d", server.url, "old.dump")
+    pen = former.pen()
+    assert (pen.look().format, pen.journal.migrate(), pen.look().is_copy) == (1, True, True)
+
+
 def test_a_report_that_has_waited_for_the_conversion_has_a_size(former):
     pen, waiting, watcher = former.pen(), former.pen(), former.session()
     waiting.look()

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.bench.postgres.relay import Relay
 from quorate.bench.postgres.server import url_of
-from quorate.shards.database.journal import JournalError, Report, finish
+from quorate.shards.database.journal import Incompatible, JournalError, Report, finish
 from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import CLUSTER, Journals
@@ -187,6 +187,15 @@ def test_a_renamed_schema_keeps_its_own_records(journals):
     renamed.append(b"later")
     assert [record.body for record in renamed.records()] == [b"first", b"former", b"later"]
     assert (present.seqs(), present.look().reports) == ([1], [])
+
+
+def test_a_schema_that_was_renamed_with_capitals_is_not_taken_for_a_missing_one(journals):
+    pen, session = journals.pen(), journals.session()
+    session.execute(f'ALTER SCHEMA {journals.schema} RENAME TO "{journals.schema.upper()}"')
+    with pytest.raises(Incompatible) as refusal:
+        pen.look()
+    session.execute(str(refusal.value).rpartition("run ")[2])
+    assert pen.seqs() == [1]
 
 
 def test_a_temporary_table_in_a_pooled_session_hides_no_table(journals):

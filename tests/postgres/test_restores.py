@@ -82,6 +82,18 @@ def test_a_restored_dump_serves_only_after_recover_and_then_with_higher_tokens(c
         assert next_token(client) > token
 
 
+@pytest.mark.long("scenarios")
+def test_the_advice_to_delete_a_cluster_spares_the_other_tables_of_its_schema(cluster, server, tmp_path):
+    cluster.start(0)
+    done("snapshot", "save", str(tmp_path / "backup"), url=cluster.url)
+    cluster.stop()
+    server.sql(f"CREATE TABLE {cluster.schema}.orders AS SELECT 1")
+    refusal = command("snapshot", "restore", str(tmp_path / "backup"), *cluster.place)
+    server.sql(refusal.stderr.rpartition("delete it with ")[2])
+    done("snapshot", "restore", str(tmp_path / "backup"), *cluster.place)
+    assert server.sql(f"TABLE {cluster.schema}.orders") == "1"
+
+
 @pytest.mark.long("faults")
 def test_an_interrupted_recovery_lets_no_process_serve(cluster, server):
     cluster.start(0)
