@@ -12,7 +12,7 @@ from itertools import cycle
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.postgres import bound, pooler, server, takeover
+from quorate.bench.postgres import bound, failover, pooler, server, takeover
 from quorate.bench.postgres.episode import Result, play
 from quorate.bench.postgres.faults import THEMES
 from quorate.bench.postgres.writing import NUMBER_BYTES
@@ -81,6 +81,12 @@ def run_takeover(arguments: argparse.Namespace) -> None:
         takeover.measure(arguments.trials, arguments.callers, folder, say)
 
 
+def run_failover(arguments: argparse.Namespace) -> None:
+    """Measures failovers. Raises RuntimeError."""
+    with a_directory(None) as folder:
+        failover.measure(arguments.trials, folder, say)
+
+
 def _value_bytes(text: str) -> int:
     most = VALUE_BYTES_MAX - NUMBER_BYTES
     if not NUMBER_BYTES <= count(text) <= most:
@@ -89,7 +95,7 @@ def _value_bytes(text: str) -> int:
 
 
 def parser() -> argparse.ArgumentParser:
-    """The parser of all three commands."""
+    """The parser of all commands."""
     made = argparse.ArgumentParser(
         prog=f"python -m {PROGRAM}", description=__doc__,
         epilog=f"{server.VARIABLE} names the folder with the programs of another PostgreSQL.",
@@ -120,6 +126,9 @@ def parser() -> argparse.ArgumentParser:
     one = command("takeover", "measure how long a lock's holder waits after KILL and TERM", run_takeover)
     option(one, "--trials", "for each signal and load", type=count, default=5)
     option(one, "--callers", "of the load", type=count, default=64)
+
+    one = command("failover", "measure what Quorate adds to the outage of a database", run_failover)
+    option(one, "--trials", "for each kind", type=count, default=3)
     return made
 
 

@@ -149,8 +149,8 @@ class PostgresJournal:
                 )
             for [name] in self._ask(_NAMESAKE):
                 raise Incompatible(
-                    f"{self._where} has no journal, but {name.decode()} has one, and --database-schema counts "
-                    f'in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted}'
+                    f"{self._where} has no journal, but {name.decode()} has one, and --database-schema "
+                    f'counts in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted}'
                 )
             raise NoJournal(f"{self._where} has no journal")
         if lacked := self._ask(_LACKED):

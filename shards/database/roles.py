@@ -212,7 +212,9 @@ class Roles:
     async def _stand_by(self) -> tuple[Writer, ShippingStore]:
         """Follows the journal until this process has taken over."""
         follower, now_ms = self.follower, self._clock.monotonic_ms
-        heard_ms = now_ms()
+        heard_ms, has_failed = now_ms(), False
+        # After an outage the active process needs time to reach the database again, and its cache is warm.
+        counted_ms = max(0, self.settings.takeover_ms - RETURN_MS)
         while True:
             asked_ms = now_ms()
             try:
@@ -227,7 +229,9 @@ class Roles:
                     self._look_due_ms = 0
                     continue
                 if await follower.follow(look.head):
-                    heard_ms = now_ms()
+                    is_old = has_failed and follower.last == look.head  # From before the outage.
+                    heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
+                has_failed = False
                 is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
                 taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
                 self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
@@ -244,8 +248,7 @@ class Roles:
                     raise
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
-                # The active process may need as long to reach the database again, and its cache is warm.
-                heard_ms = max(heard_ms, now_ms() + RETURN_MS - self.settings.takeover_ms)
+                heard_ms, has_failed = max(heard_ms, now_ms() - counted_ms), True
 
     def _failed(self, error: JournalError) -> None:
         self.errors += 1

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from quorate.bench.postgres import bound, pooler, server
+from quorate.bench.postgres import bound, failover, pooler, server
 from quorate.bench.postgres.__main__ import main
 from quorate.bench.postgres.episode import play
 from quorate.bench.postgres.faults import OF_THE_SERVER, THEMES, Theme
@@ -80,6 +80,14 @@ def test_takeovers_are_measured_for_each_signal_and_load(capsys):
     assert [line.partition(":")[0] for line in lines] == [
         "KILL, idle", "TERM, idle", "KILL, 2 callers", "TERM, 2 callers",
     ]
+
+
+@needs_a_server
+@pytest.mark.long("laboratory")
+def test_failovers_are_measured_with_and_without_the_active_process(capsys, monkeypatch):
+    monkeypatch.setattr(failover, "OUTAGES_S", [0])
+    main(["failover", "--trials", "1"])
+    assert [line.endswith(" s more") for line in capsys.readouterr().out.splitlines()[1:]] == [True, True]
 
 
 @pytest.mark.parametrize(("words", "reason"), [

@@ -114,7 +114,7 @@ async def serve(
         Keep all data in this PostgreSQL database, as in postgresql://db/app, instead of on a cluster's disks.
         PG* variables and password files work as with psql. Default: QUORATE_DATABASE, or none.
     database_schema
-        The cluster's schema in the database. The first start creates it. Default: quorate.
+        The cluster's schema in the database, in lower case. The first start creates it. Default: quorate.
     database_failover
         checked (default): after a failover of the database, only the active process can go on, since it knows
         whether writes are missing. lossless: replication is synchronous, so a standby can, too.
