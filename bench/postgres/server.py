@@ -99,6 +99,8 @@ class Postgres:
             "host all postgres 127.0.0.1/32 trust\nhost replication postgres 127.0.0.1/32 trust\n"
             "host all all 127.0.0.1/32 scram-sha-256\n"
         )
+        with (self.data / "postgresql.conf").open("a") as settings:
+            settings.write("password_encryption = scram-sha-256\n")  # PostgreSQL 13 has another default.
         self.start()
         self.sql(f"CREATE ROLE {OWNER} LOGIN PASSWORD '{PASSWORD}'", database="postgres")
         self.sql(f"CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")

@@ -110,9 +110,13 @@ def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_pa
         a_server(wal_level="logical") as server, a_cluster(server.url, tmp_path) as cluster,
         closing(Neighbours(free_port(2))) as neighbours,
     ):
+        cluster.launch(0, code=code).wait_until_ready()
+        cluster.end(0)
+        # Format 1 adds partitions after takeovers, at which the subscriber would stop unless it has them.
+        server.sql(f"SET ROLE {OWNER}; SELECT {cluster.schema}.journal_add_part(generate_series(2, 9))")
+        neighbours.begin(server, dumps=False)
         for number in range(3):
             cluster.launch(number, code=code).wait_until_ready()
-        neighbours.begin(server, dumps=False)
         with (
             Writes(cluster.url, 16, 200_000, 3_000_000).running() as writes,
             quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client, client.lock("held"),
