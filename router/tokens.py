@@ -38,7 +38,8 @@ _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
 _PASSWORD: Final = re.compile(
-    r"(postgres[\w+]{0,16}:/{1,2}+)(?!USER:PASSWORD@|db/app$)(?:.{0,200}@)?.*?(?=['\"](?:[;:,)\s]|$)|: |$)"
+    r"(postgres[\w+]{0,16}:/{1,2}+)(?!USER:PASSWORD@|db/app$)(?:.{0,200}@)?.*?"
+    r"(?=['\"](?:[;:,)\s]|$)|: | (?:is|has|does) |$)"
     r"|(password ?= ?)(?:'(?:\\.|[^'\\])*'|\S+)",
     re.IGNORECASE | re.MULTILINE,
 )

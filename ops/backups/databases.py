@@ -125,6 +125,12 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | No
             raise Failure(f"the cluster has never served: delete it with {journal.removal}")
         survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
         _describe(look)
+        if survivor.state.level < LEVEL:
+            notice(
+                f"this also raises the cluster from level {survivor.state.level} to {LEVEL}, as `quorate "
+                "cluster upgrade` does, so no older release can serve it; to avoid that, run the `recover` "
+                "of the processes' own release"
+            )
         if not is_confirmed():
             return None
         writer = finish(seize(journal, look))

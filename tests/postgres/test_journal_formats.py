@@ -63,6 +63,7 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
         assert "restored from a dump" in objection(look_at(server, schema), is_lossless=True)
         recovered = command("recover", *cluster.place, "--yes")
         assert recovered.returncode == 0, recovered.stderr
+        assert number > 1 or "also raises the cluster from level" in recovered.stderr
         cluster.start(0)
         trio.run(read_everything, cluster.url)
 
