@@ -144,7 +144,8 @@ class Peak(NamedTuple):
     @property
     def bound(self) -> int:
         """What ``docs/postgres.md`` states."""
-        return journal_bound(self.sample.store_bytes, self.sample.recent_bytes) + self.sample.dumped_bytes
+        _, store_bytes, recent_bytes, dumped_bytes = self.sample
+        return journal_bound(store_bytes, recent_bytes) + dumped_bytes * 11 // 10
 
     @property
     def share(self) -> float:
