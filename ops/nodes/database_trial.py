@@ -34,7 +34,7 @@ _LARGE_MAX: Final = 32
 """These counts bound what replicas and archives of the log receive."""
 _DROPS: Final = 5
 _RIGHTS: Final = b"""
-SELECT current_setting('transaction_read_only') = 'on', has_database_privilege(current_database(), 'CREATE'),
+SELECT has_database_privilege(current_database(), 'CREATE'),
     EXISTS (SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(oid, 'CREATE'))
     OR EXISTS (SELECT FROM pg_class WHERE relname = 'journal' AND has_table_privilege(oid, 'INSERT'))
 """
@@ -62,9 +62,7 @@ def measure(url: str, takeover_s: float) -> Database:
     try:
         with closing(Connection(url, max(_PATIENCE_S, takeover_s))) as connection:
             [rights] = connection.run(_RIGHTS)
-            is_read_only, may_create, has_schema = (one == _YES for one in rights)
-            if is_read_only:
-                raise Failure(f"database {connection.place} is read-only: name the primary server")
+            may_create, has_schema = (one == _YES for one in rights)
             asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
             [values] = connection.run(f"SELECT {asked}".encode())
             publishes = is_published(connection)

@@ -34,6 +34,6 @@ With input and output:
 - ``postgres.py``, ``tables.sql``, ``schema.sql``: the journal in PostgreSQL
 - ``migration.py``, ``migration.sql``: from format 1 to format 2
 - ``connection.py``, ``primary.py``, ``url.py``: the way to the server. Only these import psycopg.
-- ``cache.py``: the directory of the cache
+- ``cache.py``, ``full_disk.py``: the directory of the cache, and what follows if its disk is full
 - ``replacing.py``: ``snapshot restore`` and ``recover``
 """

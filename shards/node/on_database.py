@@ -20,6 +20,7 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.router.links.network import Network
 from quorate.shards.database.cache import CacheDirectory
 from quorate.shards.database.connection import Connection
+from quorate.shards.database.full_disk import FullDisk
 from quorate.shards.database.journal import Incompatible, Record, Refused, finish
 from quorate.shards.database.migration import Migration
 from quorate.shards.database.postgres import PostgresJournal
@@ -81,7 +82,7 @@ async def run_on_database(
         host = _Host(cache)
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, cache.seen)
-        host.after_report = Migration(journal, roles, host.changed).step
+        host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -155,7 +156,7 @@ class _Host:
         self._tenure: _Tenure | None = None
         self.is_stopping: Final = threading.Event()
         """Set when the node has stopped for good."""
-        self.after_report: Callable[[], None] = lambda: None
+        self.after_report: list[Callable[[], None]] = []
 
     async def run(
         self, config: NodeConfig, process: DatabaseProcess, ports: StandbyPorts, beside: Beside
@@ -223,7 +224,8 @@ class _Host:
         if seen is not None:
             self._cache.note_seen(seen)
         if not self.is_stopping.is_set():
-            self.after_report()
+            for step in self.after_report:
+                step()
 
 
 class _Platform:

@@ -1,6 +1,7 @@
 """Real processes lose nothing and serve nothing outdated when they freeze, or when their database fails."""
 
 import os
+import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -155,7 +156,7 @@ def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(t
 @contextmanager
 def a_small_disk(server):
     disk, owner = server.folder / "disk", server.data.stat()
-    disk.mkdir()
+    disk.mkdir(exist_ok=True)
     options = f"size=48m,uid={owner.st_uid},gid={owner.st_gid},mode=700"
     made = subprocess.run(
         ["mount", "-t", "tmpfs", "-o", options, "tmpfs", disk], check=False, capture_output=True, text=True
@@ -166,6 +167,24 @@ def a_small_disk(server):
         yield disk
     finally:
         subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+@pytest.mark.long("faults")
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk")
+@pytest.mark.parametrize(("on_it", "ends"), [({0}, 0), ({1}, 1), ({0, 1}, 1)], ids=str)
+def test_a_process_whose_cache_has_no_space_ends_if_another_one_can_serve(cluster, server, on_it, ends):
+    with a_small_disk(server) as disk, ExitStack() as stack:
+        stack.callback(cluster.stop)
+        for number in range(2):
+            cluster.start(number, "--data", str((disk if number in on_it else cluster.folder) / f"c{number}"))
+        client = stack.enter_context(connect(cluster))
+        client.counter("visits").add(1)
+        (disk / "filling").write_bytes(bytes(shutil.disk_usage(disk).free - (8 << 20)))
+        assert cluster.running[ends].process.wait(GUARD_S) == 1
+        assert "MiB free" in cluster.running[ends].said()
+        assert client.counter("visits").get() == 1
+        if len(on_it) == 1:
+            client.map("entries").put("key", LARGE)
 
 
 @pytest.mark.long("faults")
