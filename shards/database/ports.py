@@ -19,18 +19,25 @@ class Ports(NamedTuple):
     """Standbys sign the addresses of clients with it. Empty for an older release."""
     format: int = FORMAT
     """The newest format of the journal that it knows."""
+    allows: tuple[str, ...] = ()
+    """The flags with which it lets in clients without TLS, or without a certificate."""
+    machines: tuple[str, ...] = ()
+    """The machines of users that it knows, each with a version."""
 
     def encode(self) -> str:
         """Encodes it for a report."""
         told = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
-        return json.dumps({**told, "format": self.format})
+        return json.dumps({**told, "format": self.format, "allows": self.allows, "machines": self.machines})
 
     @staticmethod
     def decode(text: str) -> Ports:
         """Decodes it from a report. The text of an older release may be empty."""
         told = json.loads(text or "{}")
         key = bytes.fromhex(told.get("key", ""))
-        return Ports(told.get("ports", {}), told.get("hosts"), key, told.get("format", 1))
+        return Ports(
+            told.get("ports", {}), told.get("hosts"), key, told.get("format", 1),
+            tuple(told.get("allows", ())), tuple(told.get("machines", ())),
+        )
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:

@@ -99,15 +99,21 @@ def describe_processes(reports: Sequence[Report], silent_ms: int = SILENT_MS) ->
     """The latest report of each process, by name. One that was started again hides its former start.
 
     A report outlives its process, so ``role`` is only what the process said last. ``state`` is that role, or
-    ``silent``, ``lagging`` or ``deposed`` if the role no longer describes the process.
+    ``silent``, ``lagging``, ``unfit`` or ``deposed`` if the role no longer describes the process.
     """
     found: list[dict[str, Any]] = []
+    active = max((one for one in reports if one.role == ACTIVE), key=lambda one: one.seen, default=None)
+    needed = set(Ports.decode(active.ports).machines if active else ())
     for report in sorted(reports, key=lambda report: report.silent_ms):
-        state = report.role
+        state, told = report.role, Ports.decode(report.ports)
+        # Older releases do not name their machines.
+        lacked = sorted(needed.difference(told.machines)) if told.format > 1 else []
         if report.silent_ms > silent_ms:
             state = "silent"
         elif state == STANDBY and report.lag_ms > LAG_MS:
             state = "lagging"
+        elif state == STANDBY and lacked:
+            state = "unfit"
         elif state == ACTIVE and any(one["state"] == ACTIVE for one in found):
             state = "deposed"
         # A pod keeps its name, and gets another address.
@@ -118,6 +124,6 @@ def describe_processes(reports: Sequence[Report], silent_ms: int = SILENT_MS) ->
             found.append({
                 "name": report.name, "address": report.address, "role": report.role, "state": state,
                 "release": report.release, "level": report.level, "lag_s": report.lag_ms / 1000,
-                "silent_s": report.silent_ms / 1000,
+                "silent_s": report.silent_ms / 1000, "lacked_machines": lacked,
             })
     return sorted(found, key=lambda one: (one["name"], one["address"]))

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import trio
 
+from quorate.primitives.types.machine.machine_loading import known_versions
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
 from quorate.shards.database.journal import Report
@@ -61,7 +62,10 @@ def describe_ports(config: NodeConfig) -> str:
         hosts = None if config.tls is None else hosts_of(config.tls)
     except ValueError as error:
         raise StartError(str(error)) from error
-    return Ports(ports, hosts, secrets.token_bytes(16)).encode()
+    flags = {"--allow-plaintext": config.allows_plaintext, "--allow-token-only": config.accepts_tokens}
+    allows = tuple(flag for flag, is_given in flags.items() if is_given and hosts is not None)
+    machines = tuple(f"{name} {one}" for name, versions in known_versions().items() for one in versions)
+    return Ports(ports, hosts, secrets.token_bytes(16), allows=allows, machines=machines).encode()
 
 
 class Places:
@@ -170,6 +174,8 @@ class StandbyPorts(SystemNetwork):
             reason = "it names no such port"
         elif (hosts is None) != (self._config.tls is None):
             reason = "only one of the two uses TLS"
+        elif more := set(told.allows) - set(Ports.decode(roles.settings.ports).allows):
+            reason = f"it has {' and '.join(sorted(more))}, and so would let in clients that this one refuses"
         elif hosts is not None and not is_named(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:

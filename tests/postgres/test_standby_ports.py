@@ -146,7 +146,8 @@ def test_a_standby_without_its_database_refuses_new_clients_until_it_has_it_agai
 @slow
 @pytest.mark.parametrize(("hosts", "reason"), [
     (["127.0.0.1", "127.0.0.2"], None), (["127.0.0.1"], "its certificate does not name 127.0.0.2"),
-    (None, "only one of the two uses TLS"),
+    (None, "only one of the two uses TLS"), (["127.0.0.1", "127.0.0.2"], "--allow-plaintext"),
+    (["127.0.0.1", "127.0.0.2"], "--allow-token-only"),
 ])
 def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_process(
     cluster, tmp_path, hosts, reason
@@ -161,7 +162,8 @@ def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_proces
 
     issue("ca")
     own = cluster.addresses[1]
-    cluster.start(0, *(flags("first", *hosts) if hosts else ()))
+    allows = [reason] if reason and reason.startswith("--") else []
+    cluster.start(0, *(flags("first", *hosts) if hosts else ()), *allows)
     cluster.start(1, *flags("second", "127.0.0.2"), "--advertise", own.replace(".1:", ".2:"))
     if reason is not None:
         cluster.wait_for_log(1, reason)

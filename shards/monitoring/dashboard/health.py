@@ -201,6 +201,11 @@ def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
                 "warning", f"{one['name']} is {one['lag_s']:.0f} s behind the journal.",
                 "It must catch up before it can take over. Check its CPU, its disk and its network.", "nodes",
             ))
+        elif one["state"] == "unfit":
+            found.append(Reason(
+                "warning", f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
+                "If that machine is in use, a takeover ends the process. Start it with --machine.", "nodes",
+            ))
         elif one["state"] == "loading":
             found.append(Reason("info", f"{one['name']} is still loading its cache.", "", "nodes"))
     older = [processes[at]["name"] for at in sorted(older_nodes(process_levels(database)))]

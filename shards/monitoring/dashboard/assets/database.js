@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { card, facts, state, table } from "./parts.js";
 import * as text from "./text.js";
 
-const WEIGHTS = { active: "good", standby: "good", lagging: "warning", silent: "bad" };
+const WEIGHTS = { active: "good", standby: "good", lagging: "warning", unfit: "warning", silent: "bad" };
 
 export function processSummary({ name, standbys }) {
   return `${text.name(name)} is active · ${standbys ? text.plural(standbys, "standby") : "no standby"} ready`;

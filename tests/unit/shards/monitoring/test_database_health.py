@@ -11,6 +11,7 @@ from quorate.primitives.levels import LEVEL
 from quorate.shards.admin.cluster_admin import ClusterAdministration, Refusal
 from quorate.shards.database.growth import VACUUM_MS, Growth
 from quorate.shards.database.journal import Look, Record, Report, objection
+from quorate.shards.database.ports import Ports
 from quorate.shards.database.roles import RoleSettings
 from quorate.shards.monitoring.dashboard.overview import Overview
 from quorate.shards.monitoring.database import DatabaseProcess, journal_bound
@@ -76,6 +77,14 @@ def test_only_a_standby_that_reports_and_has_caught_up_counts(other, state, reas
     assert list(health(database)) == ["No standby could take over at once.", *filter(None, [reason])]
     status = {"database": database, "nodes": [], "health": [], "led": {"groups": 1, "leaderless": []}}
     assert "p0 is active, no standby ready" in title(status)
+
+
+def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
+    has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
+    reports = [report("p0", "active", ports=has), report("p1", ports=lacks), report("p2", ports=has)]
+    database = described(look=Look(HEAD, 0, 1, False, MIB, reports))
+    assert states(database) == [("p0", "active"), ("p1", "unfit"), ("p2", "standby")]
+    assert list(health(database)) == ["p1 lacks the machine Tally 1."]
 
 
 def test_a_process_that_was_started_again_hides_its_former_start_but_no_namesake():
