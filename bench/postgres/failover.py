@@ -46,7 +46,7 @@ def _trial(outage_s: float, dies: bool, folder: Path) -> float:
                 processes.end(0, signal.SIGKILL)
             front.hold()
             primary.stop(signal.SIGQUIT)
-            time.sleep(outage_s)
+            time.sleep(outage_s)  # The database's own outage.
             replica.promote()
             began = time.monotonic()
             counter.add(1, timeout=WAIT_S)

@@ -57,7 +57,7 @@ class Neighbours:
         return subscriber
 
     def _dump(self, primary: Postgres) -> subprocess.Popen[bytes]:
-        """Nobody reads its output yet, so it takes as long as that of a large database."""
+        """Its output stays unread for now, so it takes as long as the dump of a large database."""
         settings = {**primary.settings, **_REPLICA, "wal_receiver_status_interval": "1s"}
         replica = self._stack.enter_context(closing(Postgres(self._port + 1, settings, primary=primary)))
         written = primary.sql("SELECT pg_current_wal_lsn()")

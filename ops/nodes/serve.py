@@ -19,6 +19,7 @@ from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.supervisor import BEAT_S
 from quorate.router.lines import write_line
+from quorate.shards.monitoring.health import machines_lack
 from quorate.shards.monitoring.measured import OnDatabase
 from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.ports.settings import EngineSettings
@@ -146,10 +147,12 @@ async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -
 
 async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:
     """Prints a line whenever the process could take over anew. It is ``ready`` once its cache is loaded."""
-    is_able = False
+    is_able, lack = False, ""
     while True:
-        role = process.role
-        was_able, is_able = is_able, role == "standby" and not process.problem and not process.is_lagging
+        role, told, lack = process.role, lack, machines_lack(process)
+        if lack and lack != told:
+            notice(lack)
+        was_able, is_able = is_able, role == "standby" and not (process.problem or process.is_lagging or lack)
         if role != "loading":
             ready.set()
         if is_able and not was_able:

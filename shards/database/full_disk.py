@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
+from quorate.shards.database.reports import active_report, lacked_machines
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
 from quorate.shards.ports.store import StoreFailed
 
@@ -30,7 +31,8 @@ class FullDisk:
             self._since_s = now_s
         needed = STANDBY if roles.role == ACTIVE else ACTIVE
         others = [one for one in look.reports if one.id != roles.id and one.role == needed]
-        has_other = any(max(one.silent_ms, one.lag_ms) <= 2 * LOOK_MS for one in others)
+        able = [one for one in others if not lacked_machines(one, active_report(look))]
+        has_other = any(max(one.silent_ms, one.lag_ms) <= 2 * LOOK_MS for one in able)
         if has_other and not roles.problem and now_s - self._since_s >= PATIENCE_S.get(roles.role, 0.0):
             raise StoreFailed(
                 f"the disk of the cache has less than {cache.store.space.reserve >> 20} MiB free, so another "

@@ -14,7 +14,7 @@ from quorate.primitives.levels import LEVEL_OF_PLAIN_JOURNAL
 from quorate.shards.database.journal import FORMAT, JournalError
 from quorate.shards.database.ports import Ports
 from quorate.shards.database.postgres import PostgresJournal
-from quorate.shards.database.roles import ACTIVE, SILENT_MS, Roles
+from quorate.shards.database.roles import ACTIVE, Roles
 
 RETRY_S: Final = 60.0
 """After an error."""
@@ -51,7 +51,7 @@ class Migration:
         if look is None or look.format == FORMAT or cache is None or roles.role != ACTIVE or roles.problem:
             return False
         # Some releases know the level, but not the format.
-        silent_ms = max(SILENT_MS, roles.settings.takeover_ms)
-        formats = [Ports.decode(one.ports).format for one in look.reports if one.silent_ms <= silent_ms]
+        gone_ms = roles.settings.gone_ms
+        formats = [Ports.decode(one.ports).format for one in look.reports if one.silent_ms <= gone_ms]
         is_agreed = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL and min(formats, default=FORMAT) >= FORMAT
         return is_agreed and time.monotonic() >= self._due_s

@@ -49,7 +49,7 @@ RETRY_MS: Final = 200
 LOOK_MS: Final = 1000
 """Each process reports this often."""
 SILENT_MS: Final = 5000
-"""A process that has not reported for this time, nor for that of ``--takeover``, counts as gone."""
+"""See :attr:`RoleSettings.gone_ms`."""
 RETURN_MS: Final = 1000
 """When one process has reached the database after an outage, each other one that runs does so within this
 time. It only decides how long to wait for them."""
@@ -80,6 +80,11 @@ class RoleSettings:
     slice_bytes: int = SLICE_BYTES
     kept_bytes: int = KEPT_BYTES
     body_bytes: int = steps.BODY_BYTES
+
+    @property
+    def gone_ms(self) -> int:
+        """A process that has not reported for this time counts as gone."""
+        return max(SILENT_MS, self.takeover_ms)
 
 
 class Stopping(Exception):

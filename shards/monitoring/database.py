@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.shards.database.growth import journal_bound
-from quorate.shards.database.journal import RECOVER, Report
+from quorate.shards.database.journal import RECOVER, Look, Report
 from quorate.shards.database.ports import Ports
-from quorate.shards.database.roles import ACTIVE, SILENT_MS, STANDBY, Roles
+from quorate.shards.database.reports import active_report, lacked_machines
+from quorate.shards.database.roles import ACTIVE, STANDBY, Roles
 from quorate.shards.telemetry.counts import Durations
 
 LAG_MS: Final = 5000
@@ -42,9 +43,18 @@ class DatabaseProcess:
 
     @property
     def is_lagging(self) -> bool:
-        roles = self._roles
-        reports = () if roles.look is None or roles.role != STANDBY else roles.look.reports
-        return any(one.id == roles.id and one.lag_ms > LAG_MS for one in reports)
+        report = self._standby_report()
+        return report is not None and report.lag_ms > LAG_MS
+
+    @property
+    def lacked_machines(self) -> list[str]:
+        report = self._standby_report()
+        return [] if report is None else lacked_machines(report, active_report(self._roles.look))
+
+    def _standby_report(self) -> Report | None:
+        roles, look = self._roles, self._roles.look
+        reports = () if look is None or roles.role != STANDBY else look.reports
+        return next((one for one in reports if one.id == roles.id), None)
 
     @property
     def relay_key(self) -> bytes:
@@ -52,11 +62,10 @@ class DatabaseProcess:
 
     def others(self, service: str) -> list[tuple[str, str]]:
         roles = self._roles
-        silent_ms = max(SILENT_MS, roles.settings.takeover_ms)
         found = {
             one.name: Ports.decode(one.ports).addresses.get(service)
             for one in (() if roles.look is None else roles.look.reports)
-            if one.silent_ms <= silent_ms and one.name != self.name
+            if one.silent_ms <= roles.settings.gone_ms and one.name != self.name
         }
         return sorted((name, address) for name, address in found.items() if address)
 
@@ -70,12 +79,12 @@ class DatabaseProcess:
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
         bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
-        reports = [] if look is None else look.reports
-        processes = describe_processes(
+        reports = [] if look is None else [
             # This process may have changed its role since its report.
-            [one._replace(role=role, silent_ms=0) if one.id == roles.id else one for one in reports],
-            max(SILENT_MS, roles.settings.takeover_ms),
-        )
+            one._replace(role=role, silent_ms=0) if one.id == roles.id else one for one in look.reports
+        ]
+        gone_ms = roles.settings.gone_ms
+        processes = [] if look is None else _describe_processes(look._replace(reports=reports), gone_ms)
         return {
             "server": self._place(), "schema": self._schema, "name": self.name, "role": role,
             "cluster": None if look is None else look.head.cluster.hex(),
@@ -95,20 +104,17 @@ class DatabaseProcess:
         }
 
 
-def describe_processes(reports: Sequence[Report], silent_ms: int = SILENT_MS) -> list[dict[str, Any]]:
+def _describe_processes(look: Look, gone_ms: int) -> list[dict[str, Any]]:
     """The latest report of each process, by name. One that was started again hides its former start.
 
     A report outlives its process, so ``role`` is only what the process said last. ``state`` is that role, or
     ``silent``, ``lagging``, ``unfit`` or ``deposed`` if the role no longer describes the process.
     """
     found: list[dict[str, Any]] = []
-    active = max((one for one in reports if one.role == ACTIVE), key=lambda one: one.seen, default=None)
-    needed = set(Ports.decode(active.ports).machines if active else ())
-    for report in sorted(reports, key=lambda report: report.silent_ms):
-        state, told = report.role, Ports.decode(report.ports)
-        # Older releases do not name their machines.
-        lacked = sorted(needed.difference(told.machines)) if told.format > 1 else []
-        if report.silent_ms > silent_ms:
+    active = active_report(look)
+    for report in sorted(look.reports, key=lambda report: report.silent_ms):
+        state, lacked = report.role, lacked_machines(report, active)
+        if report.silent_ms > gone_ms:
             state = "silent"
         elif state == STANDBY and report.lag_ms > LAG_MS:
             state = "lagging"

@@ -58,7 +58,19 @@ def standby_checks(process: OnDatabase) -> list[Check]:
     """All conditions for a process without a running node to be ready: it could take over."""
     is_loading = process.role == "loading" and not process.problem
     cache = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
-    return [Check("database", process.problem), Check("cache", cache)]
+    found = [Check("database", process.problem), Check("cache", cache)]
+    # It stays ready, or a rolling update that removes an unused machine would never get on.
+    lack = machines_lack(process)
+    return [*found, Check("machines", lack, is_serving=True)] if lack else found
+
+
+def machines_lack(process: OnDatabase) -> str:
+    """Names the machines that a standby lacks, and the remedy. Empty if it has all."""
+    lacked = ", ".join(process.lacked_machines)
+    return lacked and (
+        f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
+        "this process: start it with --machine"
+    )
 
 
 def standby_text(database: Mapping[str, Any]) -> str:

@@ -118,6 +118,10 @@ class OnDatabase(Protocol):
         """Whether it is a standby that would need long to take over."""
 
     @property
+    def lacked_machines(self) -> list[str]:
+        """The machines of users that the active process knows, and this standby does not."""
+
+    @property
     def relay_key(self) -> bytes:
         """The key with which standbys sign the addresses of the clients that they pass on to it."""
 

@@ -24,8 +24,8 @@ import trio
 from quorate.primitives.types.machine.machine_loading import known_versions
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
-from quorate.shards.database.journal import Report
 from quorate.shards.database.ports import Ports, etcd_service
+from quorate.shards.database.reports import active_report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
 from quorate.shards.gate.connection_limits import ConnectionLimit, counted_host
 from quorate.shards.gate.relayed import label_of
@@ -147,18 +147,10 @@ class StandbyPorts(SystemNetwork):
             for name, address in _services(self._config).items():
                 nursery.start_soon(self._serve, name, address)
 
-    def _active(self) -> Report | None:
-        """The last process that has taken over, as far as the reports tell. It may have died since."""
-        look = self._roles.look
-        reports = [] if look is None else [
-            one for one in look.reports if one.role == ACTIVE and one.cluster == look.head.cluster
-        ]
-        return max(reports, key=lambda one: one.seen, default=None)
-
     def _target(self, name: str) -> str | None:
         """The active process's address for a service. If it is empty, connections wait for a takeover.
         None if the port is to refuse them, so that clients go on to another address."""
-        roles, active = self._roles, self._active()
+        roles, active = self._roles, active_report(self._roles.look)
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
         if active is None or roles.role == ACTIVE:
@@ -194,7 +186,7 @@ class StandbyPorts(SystemNetwork):
                 passed.cancel_scope.cancel()
 
     def _active_id(self) -> bytes:
-        active = self._active()
+        active = active_report(self._roles.look)
         return b"" if active is None else active.id
 
     async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
@@ -221,7 +213,7 @@ class StandbyPorts(SystemNetwork):
     async def _accept(
         self, name: str, listener: Any, target: Address, start: Callable[..., None]
     ) -> None:
-        active = self._active()
+        active = active_report(self._roles.look)
         key = b"" if active is None else Ports.decode(active.ports).relay_key
         patience_s, due_s = self._roles.settings.takeover_ms / 1000 + 2 * DIAL_S, math.inf
         while True:

@@ -11,6 +11,7 @@ import pytest
 import quorate.blocking
 from quorate.bench.postgres.relay import Relay
 from quorate.bench.postgres.server import url_of
+from quorate.bench.workloads.machine import Tally
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind
@@ -172,3 +173,12 @@ def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_proces
     wait_until(lambda: listens(own))
     with quorate.blocking.connect(f"quorates://{own}", tls=quorate.Tls(*issue("client", "alice"))) as client:
         assert client.status()["database"]["name"] == "p0"
+
+
+@slow
+def test_a_standby_that_lacks_a_machine_says_so_and_does_not_call_itself_one(cluster):
+    cluster.start(0, "--machine", Tally.__module__)
+    lacking = cluster.launch(1)
+    cluster.wait_for_log(1, "start it with --machine")
+    assert not lacking.last_line().startswith("standby:")
+    cluster.start(2, "--machine", Tally.__module__)

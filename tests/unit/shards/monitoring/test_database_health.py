@@ -9,6 +9,7 @@ from quorate.ops.commands.cluster.condition import title
 from quorate.ops.commands.cluster.top_page import heading
 from quorate.primitives.levels import LEVEL
 from quorate.shards.admin.cluster_admin import ClusterAdministration, Refusal
+from quorate.shards.database import full_disk
 from quorate.shards.database.growth import VACUUM_MS, Growth
 from quorate.shards.database.journal import Look, Record, Report, objection
 from quorate.shards.database.ports import Ports
@@ -17,6 +18,7 @@ from quorate.shards.monitoring.dashboard.overview import Overview
 from quorate.shards.monitoring.database import DatabaseProcess, journal_bound
 from quorate.shards.monitoring.database_metrics import DATABASE_FAMILIES
 from quorate.shards.monitoring.health import standby_checks, standby_text
+from quorate.shards.ports.store import StoreFailed
 from quorate.shards.system.known_cluster import KnownCluster
 from tests.helpers.devprocess import ROOT
 from tests.unit.shards.balancing.test_balancing import founded
@@ -85,6 +87,21 @@ def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
     database = described(look=Look(HEAD, 0, 1, False, MIB, reports))
     assert states(database) == [("p0", "active"), ("p1", "unfit"), ("p2", "standby")]
     assert list(health(database)) == ["p1 lacks the machine Tally 1."]
+
+
+def test_a_full_disk_ends_the_active_process_only_if_a_standby_has_its_machines(monkeypatch):
+    monkeypatch.setitem(full_disk.PATIENCE_S, "active", 0)
+    has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
+    reports = [report("p0", "active", ports=has), report("p1", ports=lacks)]
+    store = SimpleNamespace(space=SimpleNamespace(free=0, reserve=MIB))
+    disk = full_disk.FullDisk(SimpleNamespace(
+        id=b"p0", role="active", problem="", look=Look(HEAD, 0, 1, False, MIB, reports),
+        follower=SimpleNamespace(cache=SimpleNamespace(store=store)),
+    ))
+    disk.check()
+    reports.append(report("p2", ports=has))
+    with pytest.raises(StoreFailed, match="another process serves"):
+        disk.check()
 
 
 def test_a_process_that_was_started_again_hides_its_former_start_but_no_namesake():
