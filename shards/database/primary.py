@@ -236,6 +236,9 @@ def _connect(address: Parameters) -> psycopg.Connection[Any]:
     text = _reason(said, address)
     if re.search("password authentication|no password|SASL authentication", said):
         text = f"{text}; check the password in the URL, in PGPASSWORD or in the password file"
+    elif "timeout expired" in said:
+        limit = address["connect_timeout"]
+        text = f"{text}; if a login takes more than {limit} s, raise connect_timeout in the URL"
     raise (Refused if is_final and not _PASSING.search(said) else JournalError)(text)
 
 

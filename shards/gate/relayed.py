@@ -29,14 +29,18 @@ def label_of(host: str, key: bytes) -> bytes:
 
 
 async def relayed_caller(stream: trio.SocketStream, shown: Caller, key: bytes) -> Caller:
-    """Reads the label of a new connection, if it has one, and returns the caller. A wrong label is ignored,
-    since a standby may still have the key of this process's previous start."""
+    """Reads the label of a new connection, if it has one, and returns the caller.
+
+    Raises ``OSError`` for a label with another key. Its standby means a process that had this address before,
+    and that may be of another cluster."""
     label, size = b"", len(_MARK) + _SIGNATURE_BYTES + _HOST_BYTES
     with suppress(OSError):  # The next reader finds that the connection is lost.
         if await stream.socket.recv(1, trio.socket.MSG_PEEK) == _MARK:
             while len(label) < size and (piece := await stream.socket.recv(size - len(label))):
                 label += piece
     host = label[-_HOST_BYTES:].rstrip().decode(errors="replace")
-    if not label or not hmac.compare_digest(label, label_of(host, key)):
+    if not label:
         return shown
+    if not hmac.compare_digest(label, label_of(host, key)):
+        raise OSError("a standby has passed on a connection that was meant for another process")
     return Caller(host, via=shown.address)

@@ -7,6 +7,10 @@ A connection is accepted only once the active process has answered. Until then i
 queue, and the node gets that listener if this process takes over. So programs that start during a takeover
 wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
 minutes before they try it again.
+
+A report in the database is not enough to pass connections on. Its process may be long dead, and its address
+in other use. Or the database is a copy, and the process serves the original. So a standby first waits until
+that process reports a record which is new to the standby.
 """
 
 from __future__ import annotations
@@ -24,6 +28,7 @@ import trio
 from quorate.primitives.types.machine.machine_loading import known_versions
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
+from quorate.shards.database.journal import Report
 from quorate.shards.database.ports import Ports, etcd_service
 from quorate.shards.database.reports import active_report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
@@ -121,7 +126,7 @@ class Places:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_listeners", "_own", "_places", "_roles", "_warned")
+    __slots__ = ("_config", "_first_seqs", "_listeners", "_own", "_places", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -132,6 +137,8 @@ class StandbyPorts(SystemNetwork):
         # Each connection takes two descriptors, and the cache needs some.
         self._places: Final = Places(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
         self._warned: Final[dict[str, str]] = {}
+        self._first_seqs: Final[dict[bytes, int]] = {}
+        """By cluster: the journal's newest record when this standby first looked."""
 
     async def listen(self, host: str, port: int) -> _Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)
@@ -151,6 +158,7 @@ class StandbyPorts(SystemNetwork):
         """The active process's address for a service. If it is empty, connections wait for a takeover.
         None if the port is to refuse them, so that clients go on to another address."""
         roles, active = self._roles, active_report(self._roles.look)
+        is_proven = self._writes_here(active)
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
         if active is None or roles.role == ACTIVE:
@@ -171,9 +179,19 @@ class StandbyPorts(SystemNetwork):
         elif hosts is not None and not is_named(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:
-            return address
+            return address if is_proven else ""
         self._warn(name, f"{active.name} is active, but {reason}")
         return None
+
+    def _writes_here(self, active: Report | None) -> bool:
+        """Whether that process has written to this database since the standby's start."""
+        look = self._roles.look
+        if look is None:
+            return False
+        head = look.head
+        # A failover may lose the newest records.
+        first = self._first_seqs[head.cluster] = min(self._first_seqs.get(head.cluster, head.seq), head.seq)
+        return active is not None and active.cluster == head.cluster and active.seen > first
 
     async def _serve(self, name: str, address: Address) -> None:
         """Passed connections outlast an outage of the database, but not a takeover: a frozen process would

@@ -15,6 +15,7 @@ from quorate.bench.workloads.machine import Tally
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind
+from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.api import Api
@@ -182,3 +183,25 @@ def test_a_standby_that_lacks_a_machine_says_so_and_does_not_call_itself_one(clu
     cluster.wait_for_log(1, "start it with --machine")
     assert not lacking.last_line().startswith("standby:")
     cluster.start(2, "--machine", Tally.__module__)
+
+
+@slow
+def test_a_process_on_a_copy_of_the_database_keeps_its_clients_from_the_original(tmp_path):
+    for name in ("original", "copy"):
+        (tmp_path / name).mkdir()
+    with a_server() as primary, a_cluster(primary.url, tmp_path / "original") as original:
+        original.start(0)
+        with a_server(primary) as replica, a_cluster(replica.url, tmp_path / "copy") as copy:
+            replica.promote()
+            copy.start(1, "--database-failover", "lossless")
+            with through(copy, 1) as client:
+                assert client.status()["database"]["name"] == "p1"
+
+
+@slow
+def test_a_login_that_takes_too_long_names_the_remedy(tmp_path):
+    with a_server() as server, closing(Relay(server.port)) as relay:
+        relay.hold()
+        with a_cluster(url_of(relay.port), tmp_path) as cluster:
+            cluster.launch(0)
+            cluster.wait_for_log(0, "raise connect_timeout")

@@ -62,7 +62,6 @@ async def test_a_client_sees_the_welcome_only_of_a_node_that_narrows_its_rights(
 
 @pytest.mark.parametrize(("label", "caller"), [
     (label_of("fe80::1%eth0", b"key"), Caller("fe80::1%eth0", via="near")),
-    (label_of("forged", b"other key"), Caller("near")),
     (b"", Caller("near")),
 ])
 async def test_only_a_label_with_the_key_names_a_relayed_caller(label, caller):
@@ -71,3 +70,11 @@ async def test_only_a_label_with_the_key_names_a_relayed_caller(label, caller):
         await far.send_all(label + b"\0greeting")
         assert await relayed_caller(near, Caller("near"), b"key") == caller
         assert await near.receive_some() == b"\0greeting"
+
+
+async def test_a_connection_that_was_meant_for_a_process_with_another_key_is_refused():
+    near, far = map(trio.SocketStream, trio.socket.socketpair())
+    async with near, far:
+        await far.send_all(label_of("far", b"other key"))
+        with pytest.raises(OSError, match="meant for another process"):
+            await relayed_caller(near, Caller("near"), b"key")
