@@ -29,6 +29,7 @@ _MISSING: Final = ("3F000", "42883", "42P01")
 """The codes of a missing schema, function and table."""
 _READ_ONLY: Final = "25006"
 _NOT_PERMITTED: Final = "42501"
+_LOCKED: Final = "55P03"
 
 Rows = list[list[bytes]]
 
@@ -122,13 +123,17 @@ class Connection:
             return Refused(f"{text}; {READ_ONLY}")
         if code == _NOT_PERMITTED:
             return Refused(f"{text}; grant the role that right")
+        if code == _LOCKED:  # A commit keeps its locks while it waits for a replica, even without its client.
+            return JournalError(f"{text}; if a synchronous replica is down, earlier commits wait for it")
         return JournalError(text)
 
     def _text(self, said: str) -> str:
         return f"database {self.place}: {one_line(said)}"
 
     def _connect(self) -> Primary:
-        primary = find_primary(self._parameters, self._timeline, lambda: time.monotonic() >= self._end_s)
+        primary = find_primary(
+            self._parameters, self._timeline, self.place, lambda: time.monotonic() >= self._end_s
+        )
         if primary is None:
             raise JournalError(self._text("no connection before this process stopped"))
         connection = primary.connection
@@ -161,7 +166,7 @@ class Connection:
             if former is None or self._is_answering():
                 continue
             with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
-                if found := find_primary(self._parameters, former.timeline, self._is_answering):
+                if found := find_primary(self._parameters, former.timeline, former.place, self._is_answering):
                     found.connection.close()
                     with self._lock:
                         if found.started != former.started and self._primary is former:

@@ -188,7 +188,7 @@ class PostgresJournal:
         self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
         if self._read_format() == 1:
             return False
-        self._warn_of_subscribers(f"there, run `{self.removal}`, and load")
+        self._warn_of_subscribers(f"there, run `{self.removal}`, drop the empty schema, and load")
         return True
 
     def _warn_of_subscribers(self, remedy: str) -> None:

@@ -73,10 +73,12 @@ class _ReadOnly(JournalError):
     """The server is a replica."""
 
 
-def find_primary(parameters: Parameters, timeline: int, gives_up: Callable[[], bool]) -> Primary | None:
-    """Connects to the primary. ``timeline``: that of the last one; 0 if there was none. None once
-    ``gives_up`` is true. Raises :class:`JournalError` if all hosts fail."""
-    with closing(_Search(parameters, timeline)) as search:
+def find_primary(
+    parameters: Parameters, timeline: int, place: str, gives_up: Callable[[], bool]
+) -> Primary | None:
+    """Connects to the primary. ``timeline`` and ``place``: those of the last one; 0 if there was none. None
+    once ``gives_up`` is true. Raises :class:`JournalError` if all hosts fail."""
+    with closing(_Search(parameters, timeline, place)) as search:
         while (found := search.poll()) is None and not gives_up():
             pass
         return found
@@ -85,9 +87,10 @@ def find_primary(parameters: Parameters, timeline: int, gives_up: Callable[[], b
 class _Search:
     """Dials on other threads, since neither libpq nor the resolver can be interrupted."""
 
-    def __init__(self, parameters: Parameters, timeline: int) -> None:
+    def __init__(self, parameters: Parameters, timeline: int, place: str) -> None:
         self._parameters: Final = parameters
         self._timeline: Final = timeline
+        self._place: Final = place
         self._hosts: Final = _hosts_of(parameters)
         self._changed: Final = threading.Condition()
         self._tries: Final = [0] * len(self._hosts)
@@ -104,7 +107,7 @@ class _Search:
             now_s, found = time.monotonic(), self._found
             have_answered = len(found.keys() | self._failures.keys()) == len(self._hosts)
             if found and (have_answered or now_s >= self._choice_s):
-                return found.pop(max(found, key=lambda number: (found[number].timeline, -number)))
+                return found.pop(max(found, key=self._rank))
             if have_answered:
                 raise self._failure()
             if now_s >= self._round_s and not found:
@@ -116,6 +119,12 @@ class _Search:
                 self._rounds, self._round_s = self._rounds + 1, now_s + ROUND_S
             self._changed.wait(_POLL_S)
         return None
+
+    def _rank(self, number: int) -> tuple[int, bool, int]:
+        """Two replicas of one server get the same timeline when each is promoted. Then the last primary is
+        the one that has this process's records."""
+        found = self._found[number]
+        return found.timeline, found.place == self._place, -number
 
     def close(self) -> None:
         with self._changed:

@@ -72,6 +72,20 @@ def test_a_former_primary_is_avoided_even_while_its_successor_is_slow_or_down(pa
         assert port_of(connection) == present.port
 
 
+def test_of_two_primaries_on_one_timeline_the_last_one_used_is_chosen(pair):
+    first, former = pair
+    with a_server(first) as present, closing(Relay(former.port)) as relay:
+        former.promote()
+        present.promote()
+        relay.drop()
+        with connect(url_of(relay.port, present.port)) as connection:
+            assert port_of(connection) == present.port
+            relay.heal()
+            with pytest.raises(JournalError):
+                connection.run(b"SELECT pg_terminate_backend(pg_backend_pid())")
+            assert port_of(connection) == present.port
+
+
 def test_a_slow_statement_goes_on_while_its_server_has_no_successor(pair):
     with connect(url_of(*(one.port for one in pair))) as connection:
         assert connection.run(b"SELECT 1 FROM pg_sleep(2)") == [[b"1"]]
