@@ -192,9 +192,10 @@ class PostgresJournal:
         return True
 
     def _warn_of_subscribers(self, remedy: str) -> None:
-        if is_published(self.connection):
+        published = f"SELECT 1 FROM pg_publication_tables WHERE schemaname = '{self.schema}'"
+        if self.connection.run(f"{published} AND tablename = 'journal'".encode()):
             log.warning(
-                f"{self._where} has new tables, which each subscriber of all tables needs: {remedy} "
+                f"{self._where} has new tables, which its subscribers need: {remedy} "
                 f"the output of `pg_dump --schema-only --schema {self.schema}`"
             )
 
