@@ -31,13 +31,16 @@ class Ports(NamedTuple):
 
     @staticmethod
     def decode(text: str) -> Ports:
-        """Decodes it from a report. The text of an older release may be empty."""
-        told = json.loads(text or "{}")
-        key = bytes.fromhex(told.get("key", ""))
-        return Ports(
-            told.get("ports", {}), told.get("hosts"), key, told.get("format", 1),
-            tuple(told.get("allows", ())), tuple(told.get("machines", ())),
-        )
+        """Decodes it from a report. The text of an older release may be empty. One that no process has
+        written counts as empty, too: a stray row must not end the processes that read it."""
+        try:
+            told = json.loads(text)
+            return Ports(
+                dict(told.get("ports", {})), told.get("hosts"), bytes.fromhex(told.get("key", "")),
+                int(told.get("format", 1)), tuple(told.get("allows", ())), tuple(told.get("machines", ())),
+            )
+        except (ValueError, TypeError, AttributeError):
+            return Ports({}, None, b"", 1)
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:

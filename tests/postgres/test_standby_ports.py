@@ -110,7 +110,9 @@ def test_a_command_that_starts_during_a_takeover_waits_for_it(cluster):
 def test_both_standbys_end_their_connections_to_a_frozen_process(cluster):
     for number in range(3):
         cluster.start(number)
-    wait_until(lambda: all(map(listens, cluster.addresses)))
+    for number in (1, 2):
+        with through(cluster, number):  # From now on it passes connections on.
+            pass
     frozen = cluster.running[0].process
     frozen.send_signal(signal.SIGSTOP)
     with closing(dial(cluster.addresses[1])) as first, closing(dial(cluster.addresses[2])) as second:

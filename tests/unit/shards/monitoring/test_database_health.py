@@ -89,6 +89,11 @@ def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
     assert list(health(database)) == ["p1 lacks the machine Tally 1."]
 
 
+@pytest.mark.parametrize("text", ["", "src=x>", "[]", '{"key": 1}', '{"ports": 1}', '{"format": "new"}'])
+def test_a_row_that_no_process_has_written_is_listed_without_ports(text):
+    assert states(described(report("p1", ports=text))) == [("p0", "active"), ("p1", "standby")]
+
+
 def test_a_full_disk_ends_the_active_process_only_if_a_standby_has_its_machines(monkeypatch):
     monkeypatch.setitem(full_disk.PATIENCE_S, "active", 0)
     has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
