@@ -19,7 +19,7 @@ from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import MOVES
-from quorate.router.wire.frames import FrameKind, encode_control, malformed
+from quorate.router.wire.frames import FrameKind, encode_keepalive, malformed
 
 
 class Keepalives:
@@ -53,12 +53,14 @@ class Keepalives:
             return
         together: dict[int, tuple[NodeLink, list[list[int]]]] = {}
         unanswered: set[int] = set()
+        hurried: set[int] = set()
         for group, registration in alive:
             lease = registration.lease
             if registration.keepalive_ms > soon_ms or lease is None:
                 continue
             overdue = now_ms - lease.confirmed_ms > settings.keepalive_ms + settings.keepalive_urgent_ms
-            wait_ms = settings.keepalive_urgent_ms if overdue else settings.keepalive_ms
+            is_routine = not overdue and registration.keepalive_ms == registration.routine_ms
+            wait_ms = settings.keepalive_urgent_ms if overdue else settings.renewal_ms
             registration.keepalive_ms = now_ms + wait_ms
             bypass = connections.bypass(now_ms, group.link) if group.needs_bypass else None
             for link in (group.link, bypass):
@@ -72,19 +74,22 @@ class Keepalives:
                 together.setdefault(link.connection, (link, []))[1].append(named)
                 if overdue:
                     unanswered.add(link.connection)
+                if not is_routine:
+                    hurried.add(link.connection)
         for link, leases in together.values():
+            patience_ms = 0 if link.connection in hurried else settings.patience_ms
             for at in range(0, len(leases), KEEPALIVE_LEASES_MAX):
-                frame = self._frame(now_ms, leases[at : at + KEEPALIVE_LEASES_MAX])
+                frame = self._frame(now_ms, leases[at : at + KEEPALIVE_LEASES_MAX], patience_ms)
                 yield link, frame, link.connection in unanswered
 
-    def _frame(self, now_ms: int, leases: list[list[int]]) -> bytes:
+    def _frame(self, now_ms: int, leases: list[list[int]], patience_ms: int) -> bytes:
         number = self._next
         self._next += 1
         self._sent_ms[number] = now_ms
         oldest_ms = now_ms - self._settings.timeout_ms
         while (first := next(iter(self._sent_ms))) != number and self._sent_ms[first] < oldest_ms:
             del self._sent_ms[first]
-        return encode_control(FrameKind.KEEPALIVE, [number, self._session_id, leases])
+        return encode_keepalive(number, self._session_id, leases, patience_ms)
 
     def replied(
         self, now_ms: int, items: list[Any], groups: Mapping[GroupId, GroupSession],

@@ -93,7 +93,7 @@ class Registration(SlotCommands):
 
     __slots__ = (
         "_end_request", "_register_request", "_registered_ms", "count", "is_moving", "keepalive_ms", "lease",
-        "number", "slot", "state", "suspect_ms",
+        "number", "routine_ms", "slot", "state", "suspect_ms",
     )
 
     def __init__(self, group: GroupId, context: SessionContext, pace: Pace) -> None:
@@ -109,6 +109,8 @@ class Registration(SlotCommands):
         self.lease: LeaseClock | None = None
         self.keepalive_ms = 0
         """When the next keepalive is due."""
+        self.routine_ms = 0
+        """The same, as planned at the last confirmation. Only a keepalive on that schedule can wait."""
         self.is_moving = False
         """Whether the group does not confirm the lease before the client has a newer shard map."""
         self.suspect_ms = 0
@@ -352,7 +354,7 @@ class Registration(SlotCommands):
             if lease.is_alive(now_ms):
                 self._happened(Event.ACCEPTED)
                 self.lease, self.number = lease, answer.revision
-                self.keepalive_ms = self._registered_ms + self._context.settings.keepalive_ms
+                self._plan_keepalive(self._registered_ms)
                 return
         elif answer.code == Code.REGISTRATION_OLD or answer.code == Code.SESSION_LOST:
             self._pace.block(now_ms)
@@ -403,7 +405,12 @@ class Registration(SlotCommands):
         if self.state is _READY and self.lease is not None:
             self.is_moving = False
             self.lease.confirm(now_ms, sent_ms)
-            self.keepalive_ms = self.lease.confirmed_ms + self._context.settings.keepalive_ms
+            # Counted from the reply, clients that a node has confirmed together also ask together next time.
+            # The node then wakes once for all of them.
+            self._plan_keepalive(min(self.lease.confirmed_ms, now_ms - self._context.settings.patience_ms))
+
+    def _plan_keepalive(self, since_ms: int) -> None:
+        self.keepalive_ms = self.routine_ms = since_ms + self._context.settings.renewal_ms
 
     def not_confirmed(self, now_ms: int) -> None:
         """The group's confirmation waits for a newer map, because something of the session is moving to

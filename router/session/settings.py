@@ -14,6 +14,8 @@ from quorate.primitives.wire.limits import (
 
 FAILOVER_MS: Final = 2500
 """How long a lease should last after a leader has frozen, if its timeout permits."""
+PATIENCE_MS: Final = 200
+"""Well below ``probe_ms``, after which a client doubts a node that owes it an answer."""
 
 
 def shortest_timeout_ms(election_ms: int) -> int:
@@ -107,6 +109,17 @@ class SessionSettings:
         the client has noticed, and another node leads."""
         failover_ms = FAILOVER_MS * self.election_ms // ELECTION_MS
         return min(self.timeout_ms // 3, max(self.timeout_ms // 6, self.timeout_ms - failover_ms))
+
+    @property
+    def patience_ms(self) -> int:
+        """How long a node may hold a routine keepalive, to confirm it together with those of other clients.
+        A short lease has no time to spare."""
+        return PATIENCE_MS if self.keepalive_ms >= 10 * PATIENCE_MS else 0
+
+    @property
+    def renewal_ms(self) -> int:
+        """When the next keepalive leaves, after the last confirmed one: early enough to be held."""
+        return self.keepalive_ms - self.patience_ms
 
     @property
     def keepalive_urgent_ms(self) -> int:

@@ -171,6 +171,20 @@ def decode_control(payload: bytes) -> tuple[list[Any], bytes]:
         raise ProtocolError(f"an envelope cannot be decoded: {error}") from error
 
 
+def encode_keepalive(number: int, session_id: bytes, leases: list[list[int]], patience_ms: int = 0) -> bytes:
+    """Encodes a KEEPALIVE. The node may hold it for ``patience_ms``, at most 255, which are the one byte of
+    the blob. Older nodes ignore a blob."""
+    blob = bytes((patience_ms,)) if patience_ms else b""
+    return encode_control(FrameKind.KEEPALIVE, [number, session_id, leases], blob)
+
+
+def split_patience(payload: bytes) -> tuple[bytes, int]:
+    """Splits the payload of a KEEPALIVE into the rest and its patience in ms; 0 if it has none."""
+    if len(payload) < 5 or u32_at(payload, 0) != len(payload) - 5:
+        return payload, 0
+    return payload[:-1], payload[-1]
+
+
 def encode_requests(requests: Iterable[tuple[int, int, bytes]]) -> bytes:
     """Encodes an OPS frame of (request id, group, record). The client uses each request id once on a
     connection. A request is ``u32 length of the rest | u64 request id | u32 group | record``."""

@@ -2,6 +2,7 @@
 
 - ``background.py``, ``serving.py``: create the background jobs, and the parts that serve clients
 - ``dispatch.py``, ``routing.py``: take clients' requests to their groups, here or on other nodes
+- ``keepalives.py``: lets routine keepalives wait for one another
 - ``peer_sections.py``, ``peer_changes.py``: what other nodes send, and when they come and go
 - ``known_partitions.py``: what the node knows when it checks requests
 - ``replicas.py``: opens, creates and removes this node's replicas

@@ -28,6 +28,7 @@ from quorate.shards.access.control import AccessControl
 from quorate.shards.access.guard import Guard
 from quorate.shards.access.subjects import Waiting
 from quorate.shards.admin.status import encode_status
+from quorate.shards.engine.keepalives import WaitingKeepalives
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
 from quorate.shards.group.group_driver import GroupDriver
@@ -63,7 +64,7 @@ class Dispatch:
     __slots__ = (
         "_access", "_administer", "_ask_hashes", "_audit", "_cluster", "_describe", "_encoded_map",
         "_forwarding", "_groups", "_node", "_out", "_partitions", "_routing", "_sections", "_sent_map",
-        "_sessions", "_status_requests", "_take_watch",
+        "_sessions", "_status_requests", "_take_watch", "keepalives",
     )
 
     def __init__(
@@ -97,6 +98,7 @@ class Dispatch:
         """The map as it was last sent, encoded."""
         self._status_requests: list[tuple[int, int]] = []
         """Requests for status in this round, which all get one answer at its end."""
+        self.keepalives: Final = WaitingKeepalives()
 
     # --- Clients ------------------------------------------------------------------------------------
 
@@ -111,6 +113,8 @@ class Dispatch:
                 return
             if kind in _OF_WATCHES:
                 self._watch(guard, kind, payload)
+                return
+            if kind == FrameKind.KEEPALIVE and self.keepalives.add(now_ms, connection, payload):
                 return
             envelope, _ = decode_control(payload)
             if kind == FrameKind.KEEPALIVE:
@@ -129,6 +133,12 @@ class Dispatch:
             self._refuse(connection, str(error))
         except Exception as fault:
             self._refuse(connection, contain(self._out.alarm, "a client's frame", fault))
+
+    def begin_keepalives(self, now_ms: int) -> None:
+        """Handles the keepalives that have waited, if one of them may wait no longer."""
+        if now_ms >= self.keepalives.due_ms:
+            for connection, payload in self.keepalives.take():
+                self.frame(now_ms, connection, FrameKind.KEEPALIVE, payload)
 
     def _refuse(self, connection: int, text: str) -> None:
         out = self._out

@@ -350,6 +350,7 @@ class Engine:
         inbox, self._inbox = self._inbox, []
         for event in inbox:
             self._handlers[event[0]](now_ms, *event[1:])
+        self._dispatch.begin_keepalives(now_ms)
         if self.out.congestion.may_resume:
             for origin, group, record in self.out.congestion.resumed():
                 self.routing.route(origin, group, record)
@@ -572,6 +573,7 @@ class Engine:
         elif self._ticks.is_sleeping and not _are_idle(now_ms, active.values()):
             self._ticks.end_sleep()
         at_ms = min(self._ticks.wake_ms, self._flushes.due_ms)  # Compiled, min() is quick only for two.
+        at_ms = min(at_ms, self._dispatch.keepalives.due_ms)
         wait_ms = max(0, min(at_ms, self.moves.due_ms) - now_ms)
         hash_ms = self._hash_turns.wake_in_ms(now_ms)
         if hash_ms is not None:

@@ -132,7 +132,8 @@ class ModelConnection:
             leaders = {group.id: NodeId(group.leader) for group in cluster.groups.values() if group.leader}
             self.send(encode_control(FrameKind.MAP, items, known.with_leaders(leaders).encode()))
         elif kind == FrameKind.KEEPALIVE:
-            number, session_id, asked = decode_control(payload)[0]
+            (number, session_id, asked), blob = decode_control(payload)
+            cluster.patiences.append(blob[0] if blob else 0)
             lists = cluster.keepalive(self.node, session_id, asked)
             if any(lists):
                 self.send(encode_control(FrameKind.KEEPALIVE_REPLY, [number, *lists]))
@@ -196,6 +197,8 @@ class ModelCluster:
         self.served: Counter[int] = Counter()
         """Queries that followers answered, by node."""
         self.fault: Callable[[], str | None] = lambda: None
+        self.patiences: list[int] = []
+        """That of each keepalive so far."""
         self.capabilities = CAPABILITIES
         self.level = LEVEL
         """The protocol versions and features that nodes offer."""

@@ -1,0 +1,44 @@
+"""Routine keepalives wait for one another.
+
+A group confirms a lease only after a ReadIndex round. For a single keepalive that wakes three nodes twice,
+while keepalives that begin together share the round's packets, across all groups.
+
+A client allows the wait in the frame's blob, and sends the frame earlier by as much. So its lease is at no
+time closer to its end than with a prompt answer. The node treats the frame as if it had arrived later, which
+any network may cause. So the wait needs no clock that another node or the client agrees with.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.router.wire.frames import split_patience
+
+WAITING_MAX: Final = 512
+"""More would make the round long that takes them all."""
+_NEVER: Final = 1 << 62
+
+
+class WaitingKeepalives:
+    """The KEEPALIVE frames that wait on a node."""
+
+    __slots__ = ("_frames", "due_ms")
+
+    def __init__(self) -> None:
+        self._frames: list[tuple[int, bytes]] = []
+        self.due_ms = _NEVER
+        """When all of them must begin."""
+
+    def add(self, now_ms: int, connection: int, payload: bytes) -> bool:
+        """Keeps a frame if its client allows that. Returns whether it does."""
+        rest, patience_ms = split_patience(payload)
+        if not patience_ms:
+            return False
+        self._frames.append((connection, rest))
+        self.due_ms = now_ms if len(self._frames) >= WAITING_MAX else min(self.due_ms, now_ms + patience_ms)
+        return True
+
+    def take(self) -> list[tuple[int, bytes]]:
+        """Returns the connection and payload of each frame. These payloads allow no further wait."""
+        frames, self._frames, self.due_ms = self._frames, [], _NEVER
+        return frames
