@@ -36,6 +36,7 @@ class Peer:
     lacks: Missing
     versions: Callable[[], str]
     note: str = ""
+    spreads: bool = True
 
     def missing(self) -> str | None:
         """Why it cannot run here, and what to install; None if it can run."""
@@ -96,6 +97,8 @@ def native_options(arguments: LoaderArguments) -> list[str]:
         "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
         "--seconds", f"{arguments.seconds}", "--warm-up", f"{arguments.warm_up}",
     ]
+    if shape.clients > 1:
+        found += ["--clients", f"{shape.clients}"]
     return found if shape.rate is None else [*found, "--rate", f"{shape.rate}"]
 
 
@@ -115,7 +118,10 @@ NATS_WORKLOADS: Final = frozenset({"write", "read", "mixed", "queue", "sessions"
 PYSYNCOBJ_WORKLOADS: Final = frozenset({"write", "counter", "queue"})
 """No reads: they would only look into the process's own memory."""
 
-ETCD_NOTE: Final = "syncs each write before it is acknowledged; callers are connected to the leader"
+ETCD_NOTE: Final = (
+    "syncs each write before it is acknowledged; several clients are spread over the nodes, and otherwise"
+    " callers are connected to the leader"
+)
 ZOOKEEPER_NOTE: Final = (
     f"{ETCD_NOTE}; a linearizable read is a sync and a get, and ZooKeeper's sync asks the leader, not a"
     " quorum"
@@ -156,6 +162,7 @@ def _pysyncobj(name: str, title: str, periods: Periods) -> Peer:
         name=name, title=title, server=name, workloads=PYSYNCOBJ_WORKLOADS, note=PYSYNCOBJ_NOTE,
         starter=partial(start_pysyncobj, periods=periods), command=python("pysyncobj_load"),
         lacks=installing.module("pysyncobj", "pysyncobj"), versions=versions(lambda: "", "pysyncobj"),
+        spreads=False,
     )
 
 

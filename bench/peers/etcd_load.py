@@ -1,4 +1,4 @@
-"""The load generator for etcd in Python: aetcd, an asyncio client on grpcio, with one connection.
+"""The load generator for etcd in Python: aetcd, an asyncio client on grpcio, with one connection for each client.
 
 ``python -m quorate.bench.peers.etcd_load --target 127.0.0.1:2379 --workload write``
 """
@@ -6,11 +6,13 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 from typing import Any, Final
 
 import aetcd
 from aetcd.exceptions import ClientError
 
+from quorate.bench.fleet.files import allow_clients
 from quorate.bench.peers.catalog import ETCD_WORKLOADS
 from quorate.bench.peers.etcd_server import etcd_leads, etcd_serves
 from quorate.bench.peers.loading import Keys, Side, board_of, measure_fanout, measure_recovery
@@ -22,6 +24,7 @@ from quorate.bench.runs.recording import (
     conclude,
     key_name,
     print_begun,
+    print_ended,
     settle_process,
     value_of,
 )
@@ -140,18 +143,25 @@ async def run(arguments: LoaderArguments) -> Load:
     shape, target = arguments.shape, arguments.target
     if shape.workload == "recovery":
         return await recover(arguments)
-    async with connect(target) as client:
+    allow_clients(shape.clients)
+    async with connect(target) as client, AsyncExitStack() as opened:
         await prepare(client, shape)
         if shape.workload == "fanout":
             return await fan_out(client, arguments)
-        calls = [operation(client, target, shape, caller) for caller in range(shape.callers)]
-        return await loops.measure(calls, arguments, print_begun, (ClientError,))
+        clients = [client]
+        for number in range(1, shape.clients):
+            clients.append(await opened.enter_async_context(connect_apart(target, number)))
+            await clients[-1].get(COUNTER)  # gRPC connects at the first call.
+        calls = [operation(clients[at % shape.clients], target, shape, at) for at in range(shape.callers)]
+        load = await loops.measure(calls, arguments, print_begun, (ClientError,))
+        print_ended()
+    return load
 
 
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.etcd_load"
-    arguments = LoaderArguments.parse(module, "Load etcd with aetcd.", ETCD_WORKLOADS)
+    arguments = LoaderArguments.parse(module, "Load etcd with aetcd.", ETCD_WORKLOADS, spreads=True)
     settle_process()
     conclude("etcd", lambda: asyncio.run(run(arguments)), (ClientError,))
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import trio
 
-from quorate.bench.peers.catalog import ETCD_NATIVE_WORKLOADS, GO_PROGRAM, etcd_command
+from quorate.bench.peers.catalog import ETCD_NATIVE_WORKLOADS, ETCD_NOTE, GO_PROGRAM, etcd_command
 from quorate.bench.peers.etcd_server import go_client_version
 from quorate.bench.runs.quorate_subject import ANSWER_SECONDS, DevCluster, product_with
 from quorate.bench.runs.recording import LoaderArguments
@@ -52,7 +52,8 @@ class QuorateEtcd:
     name: Final = "quorate-etcd"
     title: Final = "Quorate (etcd's client in Go)"
     server: Final = "quorate-etcd"
-    note: Final = "syncs each write before it is acknowledged; callers are connected to the leader"
+    note: Final = ETCD_NOTE
+    spreads: Final = True
     workloads: Final = ETCD_NATIVE_WORKLOADS
 
     def missing(self) -> str | None:

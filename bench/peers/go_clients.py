@@ -35,6 +35,11 @@ class QuorateGo:
         """It has a cluster of its own."""
         return self.name
 
+    @property
+    def spreads(self) -> bool:
+        """Only without a proxy, which would be a process for each client."""
+        return self.grpc
+
     def missing(self) -> str | None:
         """Why the load generator cannot run; None if it can."""
         return installing.file(_LOAD, "Quorate's load generator in Go is not built", _HOW)()
@@ -65,7 +70,7 @@ class QuorateGo:
 
 GO_CLIENTS: Final[tuple[Subject, ...]] = (
     QuorateGo("quorate-go", "Quorate (Go, proxy)", "the proxy's processor time is not counted", grpc=False),
-    QuorateGo("quorate-go-grpc", "Quorate (Go, --grpc)", "all callers use one random node", grpc=True),
+    QuorateGo("quorate-go-grpc", "Quorate (Go, --grpc)", "each client uses one random node", grpc=True),
     catalog.Peer(
         name="etcd36-native", title="etcd 3.6 (Go)", server="etcd36", workloads=catalog.ETCD_NATIVE_WORKLOADS,
         note=f"{catalog.ETCD_NOTE}, 64 on a connection", starter=partial(start_etcd, program=_MEMBER),

@@ -14,6 +14,7 @@ import nats
 from nats.errors import Error
 from nats.js.api import RetentionPolicy, StreamConfig
 
+from quorate.bench.fleet.files import allow_clients
 from quorate.bench.peers.catalog import NATS_WORKLOADS
 from quorate.bench.peers.loading import Keys, board_of, measure_fanout
 from quorate.bench.runs import loops
@@ -24,6 +25,7 @@ from quorate.bench.runs.recording import (
     conclude,
     key_name,
     print_begun,
+    print_ended,
     settle_process,
     value_of,
 )
@@ -110,22 +112,31 @@ async def fan_out(bucket: Any, arguments: LoaderArguments) -> Load:
 async def run(arguments: LoaderArguments) -> Load:
     """Makes the load."""
     shape, target = arguments.shape, arguments.target
-    client = await connect(target)
+    allow_clients(shape.clients)
+    clients = [await connect(target)]
     try:
-        context = client.jetstream(timeout=TIMEOUT_SECONDS)
+        context = clients[0].jetstream(timeout=TIMEOUT_SECONDS)
         bucket = await prepare(context, shape)
         if shape.workload == "fanout":
             return await fan_out(bucket, arguments)
-        calls = [await operation(context, bucket, target, shape, caller) for caller in range(shape.callers)]
-        return await loops.measure(calls, arguments, print_begun, (Error,))
+        sides = [(context, bucket)]
+        for number in range(1, shape.clients):
+            clients.append(await connect(target, number))
+            context = clients[-1].jetstream(timeout=TIMEOUT_SECONDS)
+            sides.append((context, await context.key_value(BUCKET)))
+        calls = [await operation(*sides[at % len(sides)], target, shape, at) for at in range(shape.callers)]
+        load = await loops.measure(calls, arguments, print_begun, (Error,))
+        print_ended()
+        return load
     finally:
-        await client.close()
+        for client in clients:
+            await client.close()
 
 
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.nats_load"
-    arguments = LoaderArguments.parse(module, "Load NATS with nats-py.", NATS_WORKLOADS)
+    arguments = LoaderArguments.parse(module, "Load NATS with nats-py.", NATS_WORKLOADS, spreads=True)
     logging.getLogger("nats").setLevel(logging.CRITICAL)  # It would log what it raises, too.
     settle_process()
     conclude("nats", lambda: asyncio.run(run(arguments)), (Error,))

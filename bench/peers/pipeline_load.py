@@ -1,4 +1,4 @@
-"""The load generator for the bare pipeline, with one connection for all callers.
+"""The load generator for the bare pipeline, with one connection for each client.
 
 ``python -m quorate.bench.peers.pipeline_load --target 127.0.0.1:7000 --workload write``
 """
@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from quorate.bench.fleet.files import allow_clients
 from quorate.bench.peers.loading import Keys
 from quorate.bench.peers.pipeline import Connection
 from quorate.bench.runs import loops
@@ -65,12 +66,14 @@ async def run(arguments: LoaderArguments) -> Load:
     shape, value = arguments.shape, value_of(arguments.shape)
 
     def operation(caller: int) -> loops.Operation:
-        keys = Keys(shape, caller)
+        keys, client = Keys(shape, caller), clients[caller % shape.clients]
         return lambda: client.put(keys.name().encode(), value)
 
+    allow_clients(shape.clients)
     async with trio.open_nursery() as nursery:
-        client = Client(await trio.open_tcp_stream(host, int(port)))
-        nursery.start_soon(client.run)
+        clients = [Client(await trio.open_tcp_stream(host, int(port))) for _ in range(shape.clients)]
+        for client in clients:
+            nursery.start_soon(client.run)
         operations = [operation(caller) for caller in range(shape.callers)]
         load = await loops.measure(operations, arguments, print_begun, ())
         nursery.cancel_scope.cancel()
@@ -80,7 +83,7 @@ async def run(arguments: LoaderArguments) -> Load:
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.pipeline_load"
-    arguments = LoaderArguments.parse(module, "Load the bare pipeline.", ["write"])
+    arguments = LoaderArguments.parse(module, "Load the bare pipeline.", ["write"], spreads=True)
     settle_process()
     conclude("floor", lambda: trio.run(run, arguments))
 

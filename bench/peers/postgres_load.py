@@ -2,8 +2,9 @@
 
 ``python -m quorate.bench.peers.postgres_load --target postgresql://app@127.0.0.1/app --workload write``
 
-Each caller has its own connection and cursor. Each call is one prepared statement in autocommit, so it takes
-one round trip. The tables are ``bench_entries`` and ``bench_counts``.
+Each caller has its own connection and cursor; with ``--clients`` above 1, they share that many connections.
+Each call is one prepared statement in autocommit, so it takes one round trip.
+The tables are ``bench_entries`` and ``bench_counts``.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from quorate.bench.runs.recording import (
     batches,
     conclude,
     print_begun,
+    print_ended,
     settle_process,
     value_of,
 )
@@ -86,18 +88,19 @@ async def run(arguments: LoaderArguments) -> Load:
     allow_files(shape.callers + _OTHER_FILES)
     await prepare(target, shape)
     async with AsyncExitStack() as opened:
-        calls = [
-            operation(await opened.enter_async_context(await connect(target)), shape, caller)
-            for caller in range(shape.callers)
-        ]
+        count = shape.clients if shape.clients > 1 else shape.callers
+        connections = [await opened.enter_async_context(await connect(target)) for _ in range(count)]
+        calls = [operation(connections[caller % count], shape, caller) for caller in range(shape.callers)]
         # No error counts as a failed call: a connection that is lost would fail again at once, forever.
-        return await loops.measure(calls, arguments, print_begun, ())
+        load = await loops.measure(calls, arguments, print_begun, ())
+        print_ended()
+    return load
 
 
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.postgres_load"
-    arguments = LoaderArguments.parse(module, "Load PostgreSQL with psycopg.", POSTGRES_WORKLOADS)
+    arguments = LoaderArguments.parse(module, "Load PostgreSQL with psycopg.", POSTGRES_WORKLOADS, spreads=True)
     settle_process()
     conclude("postgres", lambda: asyncio.run(run(arguments)), (psycopg.Error,))
 

@@ -174,6 +174,7 @@ class QuoratePostgres:
         "time counts as the servers'"
     )
     workloads: Final = frozenset(loader.WORKLOADS)
+    spreads: Final = True
 
     def missing(self) -> str | None:
         """What to install first, or None."""
@@ -208,6 +209,7 @@ class PostgresAlone:
         "autocommit"
     )
     workloads: Final = POSTGRES_WORKLOADS
+    spreads: Final = True
 
     def missing(self) -> str | None:
         """What to install first, or None."""

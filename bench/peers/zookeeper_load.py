@@ -17,6 +17,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
+from quorate.bench.fleet.files import allow_clients
 from quorate.bench.peers.catalog import ZOOKEEPER_WORKLOADS
 from quorate.bench.peers.loading import Call, Keys, Side, measure_recovery, measure_threads
 from quorate.bench.peers.zookeeper_server import zookeeper_leads, zookeeper_serves
@@ -27,6 +28,7 @@ from quorate.bench.runs.recording import (
     conclude,
     key_name,
     print_begun,
+    print_ended,
     settle_process,
     value_of,
 )
@@ -181,24 +183,31 @@ def recover(client: Any, arguments: LoaderArguments) -> Load:
 
 def run(arguments: LoaderArguments) -> Load:
     """Makes the load."""
-    shape, leader = arguments.shape, arguments.target.partition(",")[0]
+    shape, addresses = arguments.shape, arguments.target.split(",")
+    leader = addresses[0]
+    allow_clients(shape.clients)
     client = connect(arguments.target if shape.workload == "recovery" else leader)
+    clients = [client]
     try:
         prepare(client, shape)
         if shape.workload == "recovery":
             return recover(client, arguments)
         if shape.workload == "election":
             return hand_over(client, leader, arguments)
-        calls = [operation(client, leader, shape, caller) for caller in range(shape.callers)]
-        return measure_threads(arguments, calls, FAILURES, print_begun)
+        clients.extend(connect(addresses[at % len(addresses)]) for at in range(1, shape.clients))
+        calls = [operation(clients[at % shape.clients], leader, shape, at) for at in range(shape.callers)]
+        load = measure_threads(arguments, calls, FAILURES, print_begun)
+        print_ended()
+        return load
     finally:
-        close(client)
+        for one in clients:
+            close(one)
 
 
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.zookeeper_load"
-    arguments = LoaderArguments.parse(module, "Load ZooKeeper with kazoo.", ZOOKEEPER_WORKLOADS)
+    arguments = LoaderArguments.parse(module, "Load ZooKeeper with kazoo.", ZOOKEEPER_WORKLOADS, spreads=True)
     logging.getLogger("kazoo").setLevel(logging.ERROR)
     settle_process()
     conclude("zookeeper", lambda: run(arguments), FAILURES)

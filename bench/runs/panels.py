@@ -28,10 +28,11 @@ from quorate.bench.runs.shapes import DIMENSIONS, Dimension, describe_loads, sha
 
 STEPS: Final = 60
 """Points of a plotted distribution."""
+_FLEET: Final = Dimension("clients", "clients with one caller each", "{:,}".format)
 
 
 class Sweep(NamedTuple):
-    """Loads that differ in one dimension alone."""
+    """Loads that differ in one dimension alone, or in the number of clients with one caller each."""
 
     over: Dimension
     shapes: Sequence[Shape]
@@ -48,7 +49,11 @@ def sweeps(shapes: Iterable[Shape]) -> list[Sweep]:
                 rest = msgspec.structs.replace(shape, **{dimension.name: 0})
                 lines.setdefault(rest, []).append(shape)
         found += [Sweep(dimension, line) for line in lines.values() if len(line) > 1]
-    return found
+    fleets: dict[Shape, list[Shape]] = {}
+    for shape in known:
+        if shape.clients == shape.callers:
+            fleets.setdefault(msgspec.structs.replace(shape, callers=0, clients=0), []).append(shape)
+    return found + [Sweep(_FLEET, line) for line in fleets.values() if len(line) > 1]
 
 
 def panels(merged: Merged, workload: str) -> Iterator[Panel]:
@@ -70,7 +75,8 @@ def _heaviest(merged: Merged, shapes: Sequence[Shape]) -> Shape | None:
 
     def weight(shape: Shape) -> tuple[float, ...]:
         systems = [name for name, one in merged.by_load if one == shape]
-        return merged.base in systems, len(systems), shape.rate or 0.0, shape.callers, -shape.value_bytes
+        load = shape.rate or 0.0, shape.callers, shape.clients, -shape.value_bytes
+        return merged.base in systems, len(systems), *load
 
     return max(shapes, key=weight, default=None)
 

@@ -8,12 +8,14 @@ from typing import Final
 
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Subject
-from quorate.bench.runs.workloads import OPEN_CALLERS, WORKLOADS
+from quorate.bench.runs.workloads import OPEN_CALLERS, WORKLOADS, Workload, check_clients
 
 START_S: Final = 5.0
 """To start and stop a cluster, roughly."""
 LOADER_S: Final = 1.0
 """For a load to start and prepare its data, roughly."""
+CLIENT_S: Final = 0.02
+"""For each further client to connect and register, roughly."""
 MORE_S: Final = {"recovery": 6.0, "fanout": 5.0}
 """What some workloads take in addition."""
 
@@ -21,28 +23,40 @@ MORE_S: Final = {"recovery": 6.0, "fanout": 5.0}
 def shapes(
     workloads: Sequence[str], *, callers: Sequence[int] | None = None, groups: Sequence[int] = (16,),
     value_bytes: Sequence[int] | None = None, rate: float | None = None, nodes: int = 3, keys: int = 1000,
+    clients: Sequence[int] | None = None,
 ) -> list[Shape]:
-    """All combinations, with ``recovery`` last. Raises ValueError for an impossible one, or KeyError for
-    an unknown workload."""
+    """All combinations, with ``recovery`` last. With ``clients`` and without ``callers``, each client has
+    one caller. Raises ValueError for an impossible combination, or KeyError for an unknown workload."""
     found: dict[Shape, None] = {}
     for name in workloads:
         kind = WORKLOADS[name]
         if rate is not None and not kind.at_rate:
             raise ValueError(f"calls of {name} cannot be begun at a rate")
-        counts = kind.callers if kind.fixed_callers else callers
-        if counts is None:
-            counts = kind.callers if rate is None else (OPEN_CALLERS,)
+        counts = _counts(kind, callers, clients, rate)
         sizes = (value_bytes or kind.value_bytes or (128,)) if kind.has_values else (128,)
         for group_count in groups:
             for size in sizes:
-                for count in counts:
+                for count, client_count in counts:
+                    check_clients(name, count, client_count)
                     shape = Shape(
                         workload=kind.load or name, callers=count, groups=group_count, nodes=nodes,
-                        value_bytes=size, keys=keys, rate=rate,
+                        value_bytes=size, keys=keys, rate=rate, clients=client_count,
                     )
                     found[shape] = None
     # A killed node has lost its caches and leads fewer groups, which would change later measurements.
     return sorted(found, key=lambda shape: shape.workload == "recovery")
+
+
+def _counts(
+    kind: Workload, callers: Sequence[int] | None, clients: Sequence[int] | None, rate: float | None
+) -> list[tuple[int, int]]:
+    """The numbers of callers and of clients in each load of a workload."""
+    counts = kind.callers if kind.fixed_callers else callers
+    if counts is None:
+        if clients is not None:
+            return [(count, count) for count in clients]
+        counts = kind.callers if rate is None else (OPEN_CALLERS,)
+    return [(count, client_count) for count in counts for client_count in clients or (1,)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +111,7 @@ class Plan:
             if (shape.nodes, shape.groups) != (nodes, groups):
                 continue
             for subject in subjects if repeat % 2 == 0 else reversed(subjects):
-                if shape.workload in subject.workloads:
+                if shape.workload in subject.workloads and (shape.clients == 1 or subject.spreads):
                     yield Step(subject, shape, repeat)
 
     @property
@@ -107,7 +121,8 @@ class Plan:
 
     def expected_s(self, step: Step) -> float:
         """An estimate for one measurement, without the start of the cluster."""
-        return self.seconds + self.warm_up + LOADER_S + MORE_S.get(step.shape.workload, 0.0)
+        more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * (step.shape.clients - 1)
+        return self.seconds + self.warm_up + LOADER_S + more_s
 
     @property
     def total_s(self) -> float:

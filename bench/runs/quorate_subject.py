@@ -199,6 +199,8 @@ class _MetricsReader(threading.Thread):
 class _Quorate:
     """What subjects with Quorate's server and Python client share."""
 
+    spreads = True
+
     def __init__(self, name: str, title: str, workloads: Iterable[str], note: str = "") -> None:
         self.name: Final = name
         self.title: Final = title
@@ -292,6 +294,8 @@ class Embedded:
 
 class EmbeddedSubject(_Quorate):
     """A node within the process of the load: ``quorate.embedded``."""
+
+    spreads = False
 
     def __init__(self) -> None:
         note = "one node in the process that makes the load, whose processor time includes the node's"

@@ -21,7 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from quorate.bench.runs.results import Load, Shape
-from quorate.bench.runs.workloads import WORKLOADS
+from quorate.bench.runs.workloads import WORKLOADS, check_clients
 
 OPERATIONS_MAX: Final = 4_000_000
 """A measurement ends after so many calls, even if time is left."""
@@ -35,6 +35,8 @@ _KEY_BYTES: Final = 64
 """More than a key takes besides its value."""
 BEGUN: Final = "measuring"
 """The line that a load generator prints when its warm-up is over."""
+ENDED: Final = "measured"
+"""The line that a load generator may print when its measurement is over, before it closes its clients."""
 
 
 def key_name(number: int) -> str:
@@ -184,6 +186,8 @@ class LoaderArguments:
             "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
             "--seconds", f"{self.seconds}", "--warm-up", f"{self.warm_up}",
         ]
+        if shape.clients > 1:
+            found += ["--clients", f"{shape.clients}"]
         if shape.rate is not None:
             found += ["--rate", f"{shape.rate}"]
         if self.pids:
@@ -194,15 +198,18 @@ class LoaderArguments:
 
     @classmethod
     def parse(
-        cls, module: str, description: str, workloads: Iterable[str], arguments: Sequence[str] | None = None
+        cls, module: str, description: str, workloads: Iterable[str], arguments: Sequence[str] | None = None,
+        *, spreads: bool = False,
     ) -> LoaderArguments:
-        """Reads the command line of ``python -m module``. Exits if it is wrong."""
+        """Reads the command line of ``python -m module``. Exits if it is wrong. ``spreads``: whether the load
+        can spread its callers over several clients."""
         parser = argparse.ArgumentParser(prog=f"python -m {module}", description=description)
         parser.add_argument("--target", required=True, help="address of the system")
         parser.add_argument("--workload", required=True, choices=sorted(workloads))
         parser.add_argument(
             "--callers", type=int, default=None, help="calls under way (default: depends on the workload)"
         )
+        parser.add_argument("--clients", type=int, help="clients over which the callers are spread (1)")
         parser.add_argument("--groups", type=int, default=16, help="data groups of the system (16)")
         parser.add_argument("--nodes", type=int, default=3, help="nodes of the system (3)")
         parser.add_argument("--value-bytes", type=int, default=128)
@@ -217,16 +224,25 @@ class LoaderArguments:
         )
         parser.add_argument("--health", default="", help="their addresses for /readyz, separated by commas")
         given = parser.parse_args(arguments)
-        callers = given.callers if given.callers is not None else WORKLOADS[given.workload].callers[-1]
+        if given.clients is not None and not 1 <= given.clients <= CALLERS_MAX:
+            parser.error(f"--clients {given.clients}: expected 1 to {CALLERS_MAX:,}")
+        kind, clients = WORKLOADS[given.workload], given.clients or 1
+        callers = given.callers if given.callers is not None else given.clients or kind.callers[-1]
         if not 1 <= callers <= CALLERS_MAX:
             parser.error(f"--callers {callers}: expected 1 to {CALLERS_MAX:,}")
+        if clients > 1 and not spreads:
+            parser.error(f"--clients {clients}: this load has only one client; leave out --clients")
+        try:
+            check_clients(given.workload, callers, clients)
+        except ValueError as error:
+            parser.error(str(error))
         for name in ("groups", "nodes", "value_bytes", "keys", "rate", "seconds"):
             number = getattr(given, name)
             if number is not None and number <= 0:
                 parser.error(f"--{name.replace('_', '-')} {number}: expected a number above 0")
         shape = Shape(
             workload=given.workload, callers=callers, groups=given.groups, nodes=given.nodes,
-            value_bytes=given.value_bytes, keys=given.keys, rate=given.rate,
+            value_bytes=given.value_bytes, keys=given.keys, rate=given.rate, clients=clients,
         )
         return cls(
             target=given.target, shape=shape, seconds=given.seconds, warm_up=max(given.warm_up, 0.0),
@@ -246,6 +262,12 @@ def peak_mb() -> float:
 def print_begun() -> None:
     """Tells the harness that the measurement begins: it counts the servers' costs from here on."""
     sys.stdout.write(f"{BEGUN}\n")
+    sys.stdout.flush()
+
+
+def print_ended() -> None:
+    """Tells the harness that the measurement is over: closing the clients is no cost of the calls."""
+    sys.stdout.write(f"{ENDED}\n")
     sys.stdout.flush()
 
 

@@ -22,6 +22,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     """A name in ``quorate.bench.runs.workloads.WORKLOADS``."""
     callers: int
     """Calls under way at once; at a rate, the most."""
+    clients: int = 1
+    """The callers are spread over this many clients, each with its own connections and session."""
     groups: int = 16
     """Data groups, for systems that have them."""
     nodes: int = 3

@@ -16,7 +16,7 @@ from typing import IO, Final, Protocol
 import msgspec
 
 from quorate.bench.runs.plan import START_S, ClusterPlan, Plan, Step
-from quorate.bench.runs.recording import BEGUN
+from quorate.bench.runs.recording import BEGUN, ENDED
 from quorate.bench.runs.results import Cost, Failed, Load, Measurement, Run, Shape, SubjectInfo, write
 from quorate.bench.runs.sampling import Meter, spent
 from quorate.bench.runs.scratch import a_directory, environment
@@ -184,6 +184,8 @@ def describe(step: Step) -> str:
     """Describes a measurement."""
     shape = step.shape
     parts = [f"{step.subject.name}: {shape.workload}, {shape.callers} callers"]
+    if shape.clients > 1:
+        parts.append(f"{shape.clients} clients")
     if shape.rate is not None:
         parts.append(f"{shape.rate:g} a second")
     parts.append(f"{shape.value_bytes} bytes, {shape.groups} groups, repeat {step.repeat + 1}")
@@ -219,13 +221,15 @@ def run_load(command: list[str], limit_s: float, observer: Observer, servers: Se
         )
         try:
             observer.begin(process.pid)
-            last = b""
+            last, has_ended = b"", False
             for line in _lines(process, limit_s, servers):
                 if line.strip() == BEGUN.encode():
                     observer.begin(process.pid)
                 elif line.strip():
                     last = line
-                    observer.end()
+                    if not has_ended:
+                        observer.end()
+                    has_ended = has_ended or line.strip() == ENDED.encode()
             code = process.wait()
         finally:
             if process.poll() is None:

@@ -160,8 +160,9 @@ class Meter:
         ProcessLookupError."""
         self._parent: Final = parent
         self._count: Final = syncs
-        self._syncs: Final = 0 if syncs is None else syncs()
+        # CPU time first: busy servers are slow to report their syncs, and the load does not wait for that.
         self._first: Final = {pid: self._spent(pid) for pid in pids}
+        self._syncs: Final = 0 if syncs is None else syncs()
 
     def _spent(self, pid: int) -> Spent:
         return spent_with_children(pid) if pid == self._parent else spent(pid)

@@ -35,6 +35,7 @@ def _format_rate(rate: float | None) -> str:
 DIMENSIONS: Final = (
     Dimension("rate", "calls due a second", _format_rate),
     Dimension("callers", "callers", _counted("caller")),
+    Dimension("clients", "clients", _counted("client")),
     Dimension("groups", "groups", _counted("group")),
     Dimension("value_bytes", "size of values", format_bytes),
     Dimension("keys", "keys", _counted("key")),
@@ -54,23 +55,28 @@ def describe(shape: Shape, dimensions: Sequence[Dimension]) -> str:
     return ", ".join(filter(None, (one.format(getattr(shape, one.name)) for one in dimensions)))
 
 
+def stated(shape: Shape) -> list[Dimension]:
+    """The dimensions that describe a shape alone. A single client goes without saying."""
+    return [one for one in DIMENSIONS if one.name != "clients" or shape.clients > 1]
+
+
 def shared(shapes: Iterable[Shape]) -> str:
     """What all shapes have in common: ``3 nodes, 16 groups``."""
     known = list(shapes)
     vary = varying(known)
-    return describe(known[0], [one for one in DIMENSIONS[::-1] if one not in vary])
+    return describe(known[0], [one for one in stated(known[0])[::-1] if one not in vary])
 
 
 def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
-    """Describes each shape by its difference from the others of its workload, or by its callers."""
+    """Describes each shape by its difference from the others of its workload, or by its callers and
+    clients."""
     by_workload: dict[str, list[Shape]] = {}
     for shape in shapes:
         by_workload.setdefault(shape.workload, []).append(shape)
-    callers = [one for one in DIMENSIONS if one.name == "callers"]
     return {
         shape: describe(shape, vary)
         for ones in by_workload.values()
-        for vary in [varying(ones) or callers]
+        for vary in [varying(ones) or [one for one in stated(ones[0]) if one.name in ("callers", "clients")]]
         for shape in ones
     }
 

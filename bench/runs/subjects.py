@@ -67,6 +67,10 @@ class Subject(Protocol):
     def workloads(self) -> frozenset[str]:
         """Names of the workloads that it supports."""
 
+    @property
+    def spreads(self) -> bool:
+        """Whether its load can spread the callers over several clients."""
+
     def missing(self) -> str | None:
         """Why it cannot run here, and what to install; None if it can run."""
 
@@ -81,6 +85,7 @@ class Subject(Protocol):
         """The command line of a process that makes the load.
 
         It prepares its data, warms up, prints the line ``measuring``, measures, and prints a
-        :class:`~quorate.bench.runs.results.Load` as JSON in its last line. If it fails, it writes the reason
-        to standard error and exits with a code other than 0.
+        :class:`~quorate.bench.runs.results.Load` as JSON in its last line. If it has clients to close
+        first, it prints the line ``measured`` before that. If it fails, it writes the reason to standard
+        error and exits with a code other than 0.
         """

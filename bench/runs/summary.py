@@ -11,10 +11,20 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from quorate.bench.runs.medians import FAILED, FIGURES, P50, P99, THROUGHPUT, Medians, headline, times_better
+from quorate.bench.runs.medians import (
+    FAILED,
+    FIGURES,
+    P50,
+    P99,
+    SERVER_CPU,
+    THROUGHPUT,
+    Medians,
+    headline,
+    times_better,
+)
 from quorate.bench.runs.merging import Merged, merge
 from quorate.bench.runs.results import Failed, Run, Shape
-from quorate.bench.runs.shapes import DIMENSIONS, describe, describe_loads, shared, varying
+from quorate.bench.runs.shapes import describe, describe_loads, shared, stated, varying
 
 WIDTH: Final = 200
 """Characters in a line of output that does not go to a terminal."""
@@ -59,7 +69,7 @@ def format_ratio(ratio: float) -> str:
 
 def describe_failure(one: Failed) -> str:
     """Which measurement failed, and why."""
-    shape = f"{one.shape.workload}, {describe(one.shape, DIMENSIONS)}"
+    shape = f"{one.shape.workload}, {describe(one.shape, stated(one.shape))}"
     return f"{one.subject}, {shape}, repeat {one.repeat + 1}: {one.reason}"
 
 
@@ -68,6 +78,8 @@ def _cell(shape: Shape, one: Medians | None, base: Medians | None) -> Text:
         return Text("–")
     operations, p50, p99 = (one.median(figure) or 0.0 for figure in (THROUGHPUT, P50, P99))
     lines = [f"{operations:,.0f}/s", f"{format_figure(p50)} / {format_figure(p99)} ms"]
+    if (cpu_us := one.median(SERVER_CPU)) is not None:
+        lines.append(f"{format_figure(cpu_us)} µs CPU")
     known = {figure.name for figure in FIGURES}
     lines += [f"{name} {format_figure(own.median)}" for name, own in one.figures.items() if name not in known]
     if failed := one.median(FAILED):
@@ -80,7 +92,10 @@ def _cell(shape: Shape, one: Medians | None, base: Medians | None) -> Text:
 
 
 def _legend(merged: Merged) -> Iterator[str]:
-    yield "Each cell: operations a second; p50 / p99. Medians of the repeats."
+    yield (
+        "Each cell: operations a second; p50 / p99; the CPU time of all servers for each operation. Medians"
+        " of the repeats."
+    )
     if len(merged.subjects) > 1 and merged.subjects[0].name == merged.base:
         yield (
             f"× says how many times better {merged.base} is: in operations a second; at a rate, in p99; in"

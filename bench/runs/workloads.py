@@ -26,12 +26,25 @@ class Workload:
     """The number of callers is part of the workload and cannot be chosen."""
     at_rate: bool = True
     """Whether calls can begin at a rate. They cannot where one waits for another."""
+    spreads: bool = True
+    """Whether its callers can be spread over clients. They cannot where the workload makes its own."""
     has_values: bool = False
     """Whether the size of values matters."""
     value_bytes: tuple[int, ...] = ()
     """Default sizes of values, if they are swept."""
     load: str = ""
     """The workload that load generators run for it, if it is another one."""
+
+
+def check_clients(workload: str, callers: int, clients: int) -> None:
+    """Raises ValueError if the callers of a workload cannot be spread over that many clients."""
+    if clients > 1 and not WORKLOADS[workload].spreads:
+        raise ValueError(f"--clients {clients}: {workload} makes its own clients; run it without --clients")
+    if clients > callers:
+        remedy = f"choose at most {callers}"
+        if not WORKLOADS[workload].fixed_callers:
+            remedy += ", or leave out --callers to give each client one caller"
+        raise ValueError(f"--clients {clients}: more clients than callers of {workload}; {remedy}")
 
 
 _WRITE: Final = "put an entry of a map, with a random one of the existing keys"
@@ -82,7 +95,7 @@ WORKLOADS: Final[dict[str, Workload]] = {
     "election": Workload(
         title="leadership passes between two campaigners, from the call to resign until the other one knows"
         " that it leads", unit="hand-overs", callers=(2,), fixed_callers=True,
-        at_rate=False,
+        at_rate=False, spreads=False,
     ),
     "queue": Workload(
         title="offer an element to a queue that all callers share, and take one", unit="pairs",
@@ -118,16 +131,16 @@ WORKLOADS: Final[dict[str, Workload]] = {
     "fanout": Workload(
         title="an event reaches one of 1,000 watchers, each with its own connection; callers are writers, and"
         " a latency is that of a put until the last watcher has its event",
-        unit="events", callers=(1,), at_rate=False, has_values=True,
+        unit="events", callers=(1,), at_rate=False, spreads=False, has_values=True,
     ),
     "sessions": Workload(
-        title="connect a client, read once and close", unit="sessions", callers=(1, 16),
+        title="connect a client, read once and close", unit="sessions", callers=(1, 16), spreads=False,
     ),
     "recovery": Workload(
         title="put an entry, while the leading node is killed and restarted; gap_s is the longest time"
         " without an acknowledged write, serving_s the time from the start of the new process until it"
         " serves",
-        unit="writes", callers=(1,), fixed_callers=True, at_rate=False, has_values=True,
+        unit="writes", callers=(1,), fixed_callers=True, at_rate=False, spreads=False, has_values=True,
     ),
     "values": Workload(
         title=_WRITE + " and values of 16 bytes to 64 KiB", unit="writes", callers=(64,), has_values=True,

@@ -31,7 +31,10 @@ from quorate.ops.cli.signals import not_ignored
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 
-MOST: Final = {"callers": 10_000, "groups": 1024, "value_bytes": 1 << 20, "keys": 1_000_000, "nodes": 9}
+MOST: Final = {
+    "callers": 10_000, "clients": 10_000, "groups": 1024, "value_bytes": 1 << 20, "keys": 1_000_000,
+    "nodes": 9,
+}
 """The limits of loaders and servers."""
 _HISTOGRAMS: Final = "hdrh"
 _IN_MEMORY: Final = ("tmpfs", "ramfs")
@@ -48,9 +51,9 @@ Output = Annotated[Path | None, Parameter(name=["--output", "-o"])]
 
 def run(
     *, subjects: Words | None = None, workloads: Workloads = ("write", "read"), callers: Counts | None = None,
-    rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0, repeats: Positive = 1,
-    groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000, nodes: Positive = 3,
-    tls: bool = False, data: Directory | None = None, output: Output = None,
+    clients: Counts | None = None, rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0,
+    repeats: Positive = 1, groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000,
+    nodes: Positive = 3, tls: bool = False, data: Directory | None = None, output: Output = None,
 ) -> int:
     """Measure systems one after the other, and save the results.
 
@@ -69,6 +72,9 @@ def run(
         multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery or values.
     callers
         Number of concurrent calls. Default: depends on the workload.
+    clients
+        Spread the callers over this many clients, each with its own connections and session. Without
+        --callers, each client has one caller. Default: all callers share one client.
     rate
         Start this many calls per second, even if earlier ones are still waiting. Latency then counts from
         when a call was due, and --callers limits the concurrent calls (default 1,024). Without --rate, each
@@ -97,18 +103,19 @@ def run(
     if find_spec(_HISTOGRAMS) is None:
         raise Failure("quorate bench run needs the package hdrhistogram; install the extra quorate[bench]")
     _check(
-        callers=callers or (), groups=groups, value_bytes=value_bytes or (), keys=(keys,), nodes=(nodes,)
+        callers=callers or (), groups=groups, value_bytes=value_bytes or (), keys=(keys,), nodes=(nodes,),
+        clients=clients or (),
     )
     _check_names("workload", workloads, WORKLOADS)
     _check_names("subject", subjects or (), SUBJECTS)
     try:
         wanted = shapes(
             workloads, callers=callers, groups=groups, value_bytes=value_bytes, rate=rate, nodes=nodes,
-            keys=keys,
+            keys=keys, clients=clients,
         )
     except ValueError as error:
         raise UsageError(str(error)) from None
-    asked = _asked(subjects or USUAL, tls=tls)
+    asked = _spreading(_asked(subjects or USUAL, tls=tls), wanted, are_named=subjects is not None)
     began = datetime.now(UTC)
     path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
     check_writable(path, "the results file")
@@ -118,7 +125,7 @@ def run(
         command=_command(
             subjects=[subject.name for subject in asked], workloads=workloads, callers=callers, rate=rate,
             seconds=seconds, warm_up=warm_up, repeats=repeats, groups=groups, value_bytes=value_bytes,
-            keys=keys, nodes=nodes, data=data,
+            keys=keys, nodes=nodes, clients=clients, data=data,
         ),
     )
     plan = _plan(asked, known, wanted, Plan(repeats=repeats, seconds=seconds, warm_up=warm_up))
@@ -156,6 +163,22 @@ def _asked(names: Sequence[str], *, tls: bool) -> list[Subject]:
     if QUORATE.name in found and QUORATE_NOPAXOS.name in found:
         found.update(dict.fromkeys(subject.name for subject in LOSSY))
     return [SUBJECTS[name] for name in found]
+
+
+def _spreading(asked: Sequence[Subject], wanted: Sequence[Shape], *, are_named: bool) -> list[Subject]:
+    """Leaves out the systems that cannot have as many clients as a load needs. Refuses those that the user
+    named."""
+    found = []
+    for subject in asked:
+        most = max((shape.clients for shape in wanted if shape.workload in subject.workloads), default=1)
+        if most == 1 or subject.spreads:
+            found.append(subject)
+        elif are_named:
+            remedy = "remove it from --subjects, or leave out --clients"
+            raise UsageError(f"--clients {most}: {subject.name} has only one client; {remedy}")
+        else:
+            notice(f"{subject.name} is left out: it has only one client, not {most}")
+    return found
 
 
 def _machine(data: Path | None) -> MachineInfo:
@@ -237,6 +260,8 @@ class _Shown:
         """A measurement has ended or failed."""
         if isinstance(result, Failed):
             where = f"{result.subject}, {result.shape.workload}, {result.shape.callers} callers"
+            if result.shape.clients > 1:
+                where += f", {result.shape.clients} clients"
             self._progress.say(printable(f"quorate: {where}: {result.reason}"))
         self._progress.advance(self._text)
 

@@ -25,6 +25,7 @@ type shape struct {
 	target     string
 	workload   string
 	callers    int
+	clients    int
 	valueBytes int
 	keys       int
 	rate       float64
@@ -37,6 +38,7 @@ func parse() shape {
 	flag.StringVar(&s.target, "target", "", "endpoints by commas, the leader's first")
 	flag.StringVar(&s.workload, "workload", "write", "one of "+strings.Join(names(), ", "))
 	flag.IntVar(&s.callers, "callers", 1, "calls under way at once")
+	flag.IntVar(&s.clients, "clients", 1, "clients, spread over the endpoints; 1: a connection to the first for 64 callers")
 	flag.IntVar(&s.valueBytes, "value-bytes", 128, "size of the values")
 	flag.IntVar(&s.keys, "keys", 1000, "number of keys")
 	flag.Float64Var(&s.rate, "rate", 0, "calls a second, begun whether earlier ones are answered or not")
@@ -53,19 +55,35 @@ func run(ctx context.Context, s shape) (load, error) {
 	if s.target == "" || s.callers < 1 || s.keys < 1 || s.valueBytes < 1 || s.seconds <= 0 {
 		return load{}, fmt.Errorf("-target is needed, and -callers, -keys, -value-bytes and -seconds above 0")
 	}
+	if s.clients < 1 || s.clients > s.callers {
+		return load{}, fmt.Errorf("-clients %d: expected 1 to %d, the number of -callers", s.clients, s.callers)
+	}
+	if _, found := special[s.workload]; s.clients > 1 && (found || s.workload == "sessions") {
+		return load{}, fmt.Errorf("-clients %d: %s makes its own clients; leave out -clients", s.clients, s.workload)
+	}
+	count, step := (s.callers+callersEach-1)/callersEach, 0
+	if s.clients > 1 {
+		count, step = s.clients, 1
+	}
 	clients := []*clientv3.Client{}
-	for range (s.callers + callersEach - 1) / callersEach {
-		client, err := connect(s)
+	for number := range count {
+		client, err := connectTo(s, number*step)
 		if err != nil {
 			return load{}, err
 		}
 		defer client.Close()
 		clients = append(clients, client)
 	}
-	preparing, cancel := context.WithTimeout(ctx, 30*time.Second)
+	preparing, cancel := context.WithTimeout(ctx, 30*time.Second+time.Duration(count)*20*time.Millisecond)
 	defer cancel()
 	if err := prepare(preparing, clients[0], s); err != nil {
 		return load{}, fmt.Errorf("what the load needs cannot be written: %w", err)
+	}
+	for number, client := range clients {
+		// gRPC connects at the first call.
+		if _, err := client.Get(preparing, counter); err != nil {
+			return load{}, fmt.Errorf("client %d is not served: %w", number, err)
+		}
 	}
 	if make, found := special[s.workload]; found {
 		bounded, cancel := context.WithTimeout(ctx, time.Duration((s.warmUp+s.seconds+120)*float64(time.Second)))
@@ -90,6 +108,7 @@ func warmUpAndMeasure(ctx context.Context, calls []call, s shape) (load, error) 
 		}
 	}
 	begun()
+	defer fmt.Println("measured") // Closing the clients is no cost of the calls.
 	return measure(ctx, calls, s.rate, s.seconds)
 }
 

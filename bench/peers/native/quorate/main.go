@@ -23,6 +23,7 @@ var (
 	program    = flag.String("program", "", "the command quorate, for the proxy")
 	workload   = flag.String("workload", "write", "write, read, lock or lock-contended")
 	callers    = flag.Int("callers", 1, "calls under way at once")
+	clients    = flag.Int("clients", 1, "clients over which the callers are spread")
 	valueBytes = flag.Int("value-bytes", 128, "size of the values")
 	keys       = flag.Int("keys", 1000, "number of keys")
 	rate       = flag.Float64("rate", 0, "calls a second, begun whether earlier ones are answered or not")
@@ -43,14 +44,8 @@ func locks(client *quorate.Client, number int) call {
 	}
 }
 
-func run(ctx context.Context) error {
-	preparing, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	client, err := quorate.Config{Program: *program}.Connect(preparing, *target)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
+// prepare sets the calls of a client's callers. It writes every key, which registers the client with the map's groups.
+func prepare(preparing context.Context, client *quorate.Client, number int, calls []call) error {
 	entries := quorate.MapOf[string, string](client, "bench-entries")
 	value, all := strings.Repeat("x", *valueBytes), map[string]string{}
 	for n := range *keys {
@@ -70,13 +65,32 @@ func run(ctx context.Context) error {
 		}
 		return err
 	}
-	calls := make([]call, *callers)
-	for n := range calls {
+	for n := number; n < len(calls); n += *clients {
 		known := map[string]call{
 			"write": write, "read": read, "lock": locks(client, n), "lock-contended": locks(client, 0),
 		}
 		if calls[n] = known[*workload]; calls[n] == nil {
 			return fmt.Errorf("no workload %q", *workload)
+		}
+	}
+	return calls[number](preparing)
+}
+
+func run(ctx context.Context) error {
+	if *clients < 1 || *clients > *callers {
+		return fmt.Errorf("-clients %d: expected 1 to %d, the number of -callers", *clients, *callers)
+	}
+	preparing, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(*clients)*100*time.Millisecond)
+	defer cancel()
+	calls := make([]call, *callers)
+	for number := range *clients {
+		client, err := quorate.Config{Program: *program}.Connect(preparing, *target)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		if err := prepare(preparing, client, number, calls); err != nil {
+			return err
 		}
 	}
 	if *warmUp > 0 {

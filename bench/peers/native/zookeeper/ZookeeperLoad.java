@@ -37,8 +37,8 @@ public final class ZookeeperLoad {
 
     /** The options of the command line. */
     record Shape(
-            String target, String workload, int callers, int valueBytes, int keys, double rate, double seconds,
-            double warmUp) {
+            String target, String workload, int callers, int clients, int valueBytes, int keys, double rate,
+            double seconds, double warmUp) {
 
         static Shape parse(String[] arguments) {
             Map<String, String> given = new HashMap<>();
@@ -51,6 +51,7 @@ public final class ZookeeperLoad {
             Shape shape = new Shape(
                     given.getOrDefault("--target", ""), given.getOrDefault("--workload", "write"),
                     Integer.parseInt(given.getOrDefault("--callers", "1")),
+                    Integer.parseInt(given.getOrDefault("--clients", "1")),
                     Integer.parseInt(given.getOrDefault("--value-bytes", "128")),
                     Integer.parseInt(given.getOrDefault("--keys", "1000")),
                     Double.parseDouble(given.getOrDefault("--rate", "0")),
@@ -63,6 +64,10 @@ public final class ZookeeperLoad {
             if (shape.target.isEmpty() || shape.callers < 1 || shape.keys < 1 || shape.seconds <= 0) {
                 throw new IllegalArgumentException(
                         "--target is needed, and --callers, --keys and --seconds above 0");
+            }
+            int most = shape.workload.equals("fanout") ? 1 : shape.callers;
+            if (shape.clients < 1 || shape.clients > most) {
+                throw new IllegalArgumentException("--clients " + shape.clients + ": expected 1 to " + most);
             }
             return shape;
         }
@@ -135,8 +140,10 @@ public final class ZookeeperLoad {
     private static String run(Shape shape) throws Exception {
         List<ZooKeeper> clients = new ArrayList<>();
         try {
-            for (int number = 0; number * CALLERS_EACH < shape.callers; number++) {
-                clients.add(connect(shape));
+            boolean spreads = shape.clients > 1;
+            int count = spreads ? shape.clients : (shape.callers + CALLERS_EACH - 1) / CALLERS_EACH;
+            for (int number = 0; number < count; number++) {
+                clients.add(connect(shape, spreads ? number : 0));
             }
             prepare(clients.get(0), shape);
             if (shape.workload.equals("fanout")) {
@@ -150,7 +157,9 @@ public final class ZookeeperLoad {
                 new Measurement(calls, shape.rate, shape.warmUp).run();
             }
             begun();
-            return new Measurement(calls, shape.rate, shape.seconds).run().json();
+            String load = new Measurement(calls, shape.rate, shape.seconds).run().json();
+            System.out.println("measured"); // Closing the clients is no cost of the calls.
+            return load;
         } finally {
             for (ZooKeeper client : clients) {
                 client.close();
