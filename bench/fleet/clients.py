@@ -27,14 +27,14 @@ _READ_EVERYWHERE: Final = ("read", "read-sequential")
 
 
 @asynccontextmanager
-async def connected(url: str, number: int) -> AsyncIterator[list[Client]]:
+async def connected(url: str, number: int, session_timeout: float = 10.0) -> AsyncIterator[list[Client]]:
     """Opens ``number`` clients for a block, and closes them concurrently. Raises LoadFailed if the process
     may not open so many connections."""
     allow_clients(number, len(parse_url(url).addresses))
     is_over = anyio.Event()
 
     async def keep(*, task_status: TaskStatus[Client]) -> None:
-        async with connect(url) as client:
+        async with connect(url, session_timeout=session_timeout) as client:
             task_status.started(client)
             await is_over.wait()
 

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from quorate.bench import fleet
 from quorate.bench.peers import installing
 from quorate.bench.peers.etcd_server import etcd_go_version, etcd_version, find_etcd, start_etcd
 from quorate.bench.peers.installing import HOW_CLIENTS, NATIVE, Missing, versions
@@ -19,6 +20,7 @@ from quorate.bench.peers.zookeeper_server import CLASSPATH, JARS, start_zookeepe
 from quorate.bench.runs.recording import LoaderArguments
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Cluster, Subject
+from quorate.bench.runs.workloads import HOLDING
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,6 +80,8 @@ ZOOKEEPER_CLASSES: Final = NATIVE / "zookeeper-load"
 
 def etcd_command(arguments: LoaderArguments) -> list[str]:
     """The load generator in Go."""
+    if arguments.shape.workload in HOLDING:
+        return [*arguments.command(fleet.__name__), "--system", "etcd"]
     return [str(ETCD_PROGRAM), *native_options(arguments)]
 
 
@@ -173,7 +177,7 @@ SUBJECTS: Final[tuple[Subject, ...]] = (
         lacks=installing.first(_lacks_etcd, installing.module("aetcd", "aetcd")),
     ),
     Peer(
-        name="etcd-native", title="etcd (Go)", server="etcd", workloads=ETCD_NATIVE_WORKLOADS,
+        name="etcd-native", title="etcd (Go)", server="etcd", workloads=ETCD_NATIVE_WORKLOADS | HOLDING,
         note=f"{ETCD_NOTE}, 64 on a connection",
         starter=start_etcd, command=etcd_command, versions=etcd_go_version,
         lacks=installing.first(_lacks_etcd, GO_PROGRAM),

@@ -1,4 +1,4 @@
-"""The load generator for etcd in Python: aetcd, an asyncio client on grpcio, with one connection for each client.
+"""The load generator for etcd in Python: aetcd, an asyncio client on grpcio. A client has one connection.
 
 ``python -m quorate.bench.peers.etcd_load --target 127.0.0.1:2379 --workload write``
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -37,7 +38,7 @@ def find_etcd() -> str | None:
 
 
 def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Servers:
-    """Starts a cluster. Servers that are killed are restarted."""
+    """Starts a cluster. Servers that are killed or stopped by a signal are restarted."""
     names = node_names(nodes)
     ports = free_ports(2 * nodes)
     clients, peers = ports[:nodes], ports[nodes:]
@@ -47,7 +48,7 @@ def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Serv
         servers.start(name, [str(program or installed), *flags])
     servers.addresses = [f"127.0.0.1:{port}" for port in clients]
     servers.wait(lambda: all(map(etcd_serves, servers.addresses)))
-    servers.keep()
+    servers.keep((-signal.SIGKILL, -signal.SIGTERM, 0))  # After SIGTERM, etcd 3.6 exits with 0 here.
     return servers
 
 

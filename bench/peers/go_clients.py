@@ -14,6 +14,7 @@ from quorate.bench.runs.quorate_subject import DevCluster, product_with
 from quorate.bench.runs.recording import LoaderArguments
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Cluster, Subject
+from quorate.bench.runs.workloads import HOLDING
 
 _LOAD: Final = installing.NATIVE / "quorate-load"
 _MEMBER: Final = installing.NATIVE / "etcd-member"
@@ -72,7 +73,8 @@ GO_CLIENTS: Final[tuple[Subject, ...]] = (
     QuorateGo("quorate-go", "Quorate (Go, proxy)", "the proxy's processor time is not counted", grpc=False),
     QuorateGo("quorate-go-grpc", "Quorate (Go, --grpc)", "each client uses one random node", grpc=True),
     catalog.Peer(
-        name="etcd36-native", title="etcd 3.6 (Go)", server="etcd36", workloads=catalog.ETCD_NATIVE_WORKLOADS,
+        name="etcd36-native", title="etcd 3.6 (Go)", server="etcd36",
+        workloads=catalog.ETCD_NATIVE_WORKLOADS | HOLDING,
         note=f"{catalog.ETCD_NOTE}, 64 on a connection", starter=partial(start_etcd, program=_MEMBER),
         command=catalog.etcd_command, versions=lambda: f"etcd 3.6, {go_client_version()}",
         lacks=installing.first(catalog.GO_PROGRAM, installing.file(_MEMBER, "etcd 3.6 is not built", _HOW)),

@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from time import perf_counter
 from typing import Final
@@ -131,20 +132,24 @@ async def measure_recovery(arguments: LoaderArguments, side: Side) -> Load:
     if len(pids) != len(addresses):
         raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} servers, not {len(pids)}")
 
-    async def leader() -> int:
-        for at, address in enumerate(addresses):
-            if await anyio.to_thread.run_sync(_is, side.leads, address):
-                return at
-        raise LoadFailed(f"none of {', '.join(addresses)} leads")
-
     async def serves(at: int) -> bool:
-        return await anyio.to_thread.run_sync(_is, side.serves, addresses[at])
+        return await anyio.to_thread.run_sync(affirms, side.serves, addresses[at])
 
+    leader = partial(find_leader, side.leads, addresses)
     system, keys = recovery.System(side.put, leader, serves, side.failures), arguments.shape.keys
     return await recovery.measure(system, pids, keys, arguments.warm_up, arguments.seconds, print_begun)
 
 
-def _is(question: Callable[[str], bool], address: str) -> bool:
+async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) -> int:
+    """The index of the address whose server leads. Raises LoadFailed if none does."""
+    for at, address in enumerate(addresses):
+        if await anyio.to_thread.run_sync(affirms, leads, address):
+            return at
+    raise LoadFailed(f"none of {', '.join(addresses)} leads")
+
+
+def affirms(question: Callable[[str], bool], address: str) -> bool:
+    """The answer of the server at an address; False if it gives none."""
     try:
         return question(address)
     except OSError:

@@ -100,7 +100,8 @@ async def run(arguments: LoaderArguments) -> Load:
 def main() -> None:
     """Runs the command line."""
     module = "quorate.bench.peers.postgres_load"
-    arguments = LoaderArguments.parse(module, "Load PostgreSQL with psycopg.", POSTGRES_WORKLOADS, spreads=True)
+    about = "Load PostgreSQL with psycopg."
+    arguments = LoaderArguments.parse(module, about, POSTGRES_WORKLOADS, spreads=True)
     settle_process()
     conclude("postgres", lambda: asyncio.run(run(arguments)), (psycopg.Error,))
 

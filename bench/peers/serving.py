@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -97,13 +97,14 @@ class Servers:
         if number == signal.SIGKILL:
             self._processes[name].wait()
 
-    def keep(self) -> None:
-        """Restarts servers that are killed by SIGKILL from now on."""
+    def keep(self, codes: Collection[int] = (-signal.SIGKILL,)) -> None:
+        """Restarts servers that exit with one of ``codes`` from now on: by default those killed by
+        SIGKILL."""
         for name in self._processes:
-            threading.Thread(target=self._keep, args=(name,), daemon=True).start()
+            threading.Thread(target=self._keep, args=(name, codes), daemon=True).start()
 
-    def _keep(self, name: str) -> None:
-        while self._processes[name].wait() == -signal.SIGKILL:
+    def _keep(self, name: str, codes: Collection[int]) -> None:
+        while self._processes[name].wait() in codes:
             with self._lock:
                 if self._is_stopped:
                     return

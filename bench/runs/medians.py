@@ -65,8 +65,15 @@ FIGURES: Final = (
     THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED,
 )
 """Figures of every workload. Some loads report others in addition."""
-_ENDINGS: Final = {"_per_s": True, "_s": False, "_ms": False, "_us": False, "_mb": False, "_bytes": False}
+_ENDINGS: Final = {
+    "_per_s": True, "_s": False, "_ms": False, "_us": False, "_mb": False, "_bytes": False, "_cores": False,
+    "_lost": False,
+}
 """Endings of the names of additional figures, and whether more is better. Other figures are not judged."""
+_HEADLINES: Final = {
+    "recovery": "gap_s", "election": P50.name, "hold": "servers_cores", "hold-kill": "served_s",
+    "hold-restart": "served_s",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +145,7 @@ def headline(shape: Shape) -> str:
     """The name of the figure by which systems are compared first."""
     if shape.rate is not None:
         return P99.name  # Every system that can keep up has the same throughput.
-    return {"recovery": "gap_s", "election": P50.name}.get(shape.workload, THROUGHPUT.name)
+    return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 
 def times_better(name: str, base: Medians | None, peer: Medians | None) -> float | None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Subject
-from quorate.bench.runs.workloads import OPEN_CALLERS, WORKLOADS, Workload, check_clients
+from quorate.bench.runs.workloads import HOLDING, OPEN_CALLERS, WORKLOADS, Workload, check_clients
 
 START_S: Final = 5.0
 """To start and stop a cluster, roughly."""
@@ -16,7 +16,7 @@ LOADER_S: Final = 1.0
 """For a load to start and prepare its data, roughly."""
 CLIENT_S: Final = 0.02
 """For each further client to connect and register, roughly."""
-MORE_S: Final = {"recovery": 6.0, "fanout": 5.0}
+MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
 """What some workloads take in addition."""
 
 
@@ -51,6 +51,8 @@ def _counts(
     kind: Workload, callers: Sequence[int] | None, clients: Sequence[int] | None, rate: float | None
 ) -> list[tuple[int, int]]:
     """The numbers of callers and of clients in each load of a workload."""
+    if kind.holds:
+        return [(count, count) for count in clients or callers or kind.callers]
     counts = kind.callers if kind.fixed_callers else callers
     if counts is None:
         if clients is not None:
@@ -103,8 +105,11 @@ class Plan:
                 order = list(servers.values())
                 for subjects in order if repeat % 2 == 0 else reversed(order):
                     steps = tuple(self._steps(subjects, nodes, groups, repeat))
-                    if steps:
-                        yield ClusterPlan(subjects[0], nodes, groups, steps)
+                    together = tuple(step for step in steps if step.shape.workload not in HOLDING)
+                    # Holders get a new cluster: the memory that earlier loads left would hide theirs.
+                    alone = [(step,) for step in steps if step.shape.workload in HOLDING]
+                    for some in filter(None, (together, *alone)):
+                        yield ClusterPlan(subjects[0], nodes, groups, some)
 
     def _steps(self, subjects: Sequence[Subject], nodes: int, groups: int, repeat: int) -> Iterator[Step]:
         for shape in self.shapes:

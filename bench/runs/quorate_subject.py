@@ -21,11 +21,13 @@ from urllib.request import urlopen
 
 import trio
 
+from quorate.bench import fleet
 from quorate.bench.runs import loader
 from quorate.bench.runs.recording import LoaderArguments
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.scratch import environment, free_node_port
 from quorate.bench.runs.subjects import Cluster
+from quorate.bench.runs.workloads import HOLDING
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import ClusterUrl, parse_url
 from quorate.router.client.client import connect
@@ -220,7 +222,7 @@ class _Quorate:
         """The command line of the load."""
         return LoaderArguments(
             target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up, pids=tuple(cluster.pids)
-        ).command(loader.MODULE)
+        ).command(fleet.__name__ if shape.workload in HOLDING else loader.MODULE)
 
 
 class QuorateSubject(_Quorate):
@@ -228,8 +230,9 @@ class QuorateSubject(_Quorate):
 
     def __init__(
         self, name: str, title: str, nodes: int | None = None, *, tls: bool = False,
-        reads_metrics: bool = False, note: str = "", workloads: Iterable[str] = loader.WORKLOADS,
-        leaders: str = "spread", ordering: str = "", lost_percent: int = 0,
+        reads_metrics: bool = False, note: str = "",
+        workloads: Iterable[str] = (*loader.WORKLOADS, *HOLDING), leaders: str = "spread",
+        ordering: str = "", lost_percent: int = 0,
     ) -> None:
         """``nodes``: a fixed number of nodes. ``tls``: all connections are encrypted. ``reads_metrics``: the
         metrics of the first node are read all the time. ``lost_percent``: of the messages between replicas.

@@ -230,6 +230,8 @@ class LoaderArguments:
         callers = given.callers if given.callers is not None else given.clients or kind.callers[-1]
         if not 1 <= callers <= CALLERS_MAX:
             parser.error(f"--callers {callers}: expected 1 to {CALLERS_MAX:,}")
+        if kind.holds:
+            callers = clients = given.clients or callers
         if clients > 1 and not spreads:
             parser.error(f"--clients {clients}: this load has only one client; leave out --clients")
         try:

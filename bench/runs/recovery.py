@@ -113,16 +113,24 @@ async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> floa
     Raises LoadFailed if it is not started, or does not serve, in time."""
     command = command_line(pid)
     os.kill(pid, signal.SIGKILL)
-    restarted = await _restarted(command, pid)
+    return await wait_for_successor(command, pid, serves)
+
+
+async def wait_for_successor(
+    command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _LOOK_SECONDS
+) -> float:
+    """Waits for the process with the same ``command`` that replaces ``pid``. Returns the seconds from its
+    start until it serves. Raises LoadFailed if it is not started, or does not serve, in time."""
+    restarted = await _restarted(command, pid, poll_seconds)
     with anyio.move_on_after(SERVE_SECONDS):
         while True:
             if await serves():
                 return time.perf_counter() - restarted
-            await anyio.sleep(_LOOK_SECONDS)
+            await anyio.sleep(poll_seconds)
     raise LoadFailed(f"the server does not serve {SERVE_SECONDS:g} s after its start")
 
 
-async def _restarted(command: bytes, pid: int) -> float:
+async def _restarted(command: bytes, pid: int, poll_seconds: float) -> float:
     """Waits for the process that replaces a killed one. Returns when it started."""
     with anyio.move_on_after(RESTART_SECONDS):
         while True:
@@ -132,5 +140,5 @@ async def _restarted(command: bytes, pid: int) -> float:
                         return time.perf_counter() - age_s(other)
                 except FileNotFoundError:
                     continue  # It has ended since it was listed.
-            await anyio.sleep(_LOOK_SECONDS)
+            await anyio.sleep(poll_seconds)
     raise LoadFailed(f"the server was not started again within {RESTART_SECONDS:g} s")

@@ -21,6 +21,7 @@ from quorate.bench.runs.results import Cost, Failed, Load, Measurement, Run, Sha
 from quorate.bench.runs.sampling import Meter, spent
 from quorate.bench.runs.scratch import a_directory, environment
 from quorate.bench.runs.subjects import Cluster, CountsSyncs, HasDatabase, Subject
+from quorate.bench.runs.workloads import WORKLOADS
 
 OVERTIME_SECONDS: Final = 180.0
 """A load that takes so much longer than expected is ended."""
@@ -65,14 +66,15 @@ class Observer(Protocol):
 class Costs:
     """Measures what a cluster spends."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, *, counts_syncs: bool = True) -> None:
         self._cluster: Final = cluster
-        self._meter = _meter(cluster)
+        self._counts_syncs: Final = counts_syncs
+        self._meter = _meter(cluster, counts_syncs)
         self.found: Cost | None = None
 
     def begin(self, loader: int) -> None:
         """Counts from here on."""
-        self._meter = _meter(self._cluster)
+        self._meter = _meter(self._cluster, self._counts_syncs)
 
     def end(self) -> None:
         """Counts until here."""
@@ -166,8 +168,9 @@ class Runner:
         try:
             command = step.subject.load(cluster, shape, plan.seconds, plan.warm_up)
             limit_s = plan.expected_s(step) + OVERTIME_SECONDS
-            costs = Costs(cluster)
-            ends_servers = shape.workload == "recovery"
+            kind = WORKLOADS[shape.workload]
+            # Asking for the syncs would be a noticeable part of what idle servers spend.
+            costs, ends_servers = Costs(cluster, counts_syncs=not kind.holds), kind.ends_servers
             load = run_load(command, limit_s, costs, [] if ends_servers else cluster.pids)
             cost = costs.found
             if cost is None and cluster.pids and not ends_servers:
@@ -236,7 +239,7 @@ def run_load(command: list[str], limit_s: float, observer: Observer, servers: Se
                 process.kill()
                 process.wait()
         if code != 0:
-            raise StepFailed(_last_words(errors) or f"the load ended with code {code}")
+            raise StepFailed(last_words(errors) or f"the load ended with code {code}")
     try:
         return msgspec.json.decode(last, type=Load)
     except msgspec.DecodeError:
@@ -272,12 +275,13 @@ def _check(servers: Sequence[int]) -> None:
         raise ServerEnded from None
 
 
-def _meter(cluster: Cluster) -> Meter:
-    syncs = cluster.syncs if isinstance(cluster, CountsSyncs) else None
+def _meter(cluster: Cluster, counts_syncs: bool) -> Meter:
+    syncs = cluster.syncs if counts_syncs and isinstance(cluster, CountsSyncs) else None
     return Meter(cluster.pids, syncs, cluster.database_pid if isinstance(cluster, HasDatabase) else None)
 
 
-def _last_words(errors: IO[bytes]) -> str:
+def last_words(errors: IO[bytes]) -> str:
+    """The last line that a process wrote to a file."""
     errors.seek(0)
     lines = errors.read().decode(errors="replace").strip().splitlines()
     return lines[-1] if lines else ""

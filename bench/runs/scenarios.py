@@ -22,6 +22,7 @@ from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, connect
 from quorate.router.slots import slot_of_name
+from quorate.router.tls.certificates import Tls
 from quorate.router.wire.connection import Connection, Role, encode_hello
 from quorate.router.wire.frames import FrameKind
 from quorate.router.wire.watchframes import FROM_NOW, PART_OVERHEAD_BYTES, WatchRequest, encode_watch
@@ -93,7 +94,7 @@ async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fano
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
         request = await _watch_request(client)
         if arguments.health:  # A standby takes no watchers.
-            addresses = tuple([address for address in addresses if await _serves(address)]) or addresses
+            addresses = tuple([address for address in addresses if await serves(address)]) or addresses
         with anyio.fail_after(fanout.SETTLE_SECONDS):
             for number in board.watchers:
                 receive = partial(board.receive, number)
@@ -172,7 +173,7 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
         entries = client.map(RECOVERY, pinned=True)
         system = recovery.System(
             put=lambda number: entries.put(number, value), leader=partial(_leader, client, addresses),
-            serves=lambda number: _is_ready(health[number]) if health else _serves(addresses[number]),
+            serves=lambda number: _is_ready(health[number]) if health else serves(addresses[number]),
             failures=(QuorateError,),
         )
         return await recovery.measure(
@@ -203,7 +204,7 @@ async def _is_ready(address: str) -> bool:
     return True
 
 
-async def _serves(address: str) -> bool:
+async def serves(address: str, tls: Tls | None = None) -> bool:
     """Whether a node accepts clients and knows the leader of every group. Each attempt uses a new client,
     which does not wait before it connects again."""
     host, _, port = address.rpartition(":")
@@ -214,7 +215,7 @@ async def _serves(address: str) -> bool:
         return False
     with trio.move_on_after(_PROBE_SECONDS):
         try:
-            async with connect(f"quorate://{address}") as client:
+            async with connect(f"quorate://{address}", tls=tls) as client:
                 return bool((await client.status())["ready"])
         except QuorateError:
             return False

@@ -25,6 +25,7 @@ from quorate.bench.runs.medians import (
 from quorate.bench.runs.merging import Merged, merge
 from quorate.bench.runs.results import Failed, Run, Shape
 from quorate.bench.runs.shapes import describe, describe_loads, shared, stated, varying
+from quorate.bench.runs.workloads import HOLDING
 
 WIDTH: Final = 200
 """Characters in a line of output that does not go to a terminal."""
@@ -80,6 +81,8 @@ def _cell(shape: Shape, one: Medians | None, base: Medians | None) -> Text:
     lines = [f"{operations:,.0f}/s", f"{format_figure(p50)} / {format_figure(p99)} ms"]
     if (cpu_us := one.median(SERVER_CPU)) is not None:
         lines.append(f"{format_figure(cpu_us)} µs CPU")
+    if shape.workload in HOLDING:
+        lines = []  # Holders make no calls.
     known = {figure.name for figure in FIGURES}
     lines += [f"{name} {format_figure(own.median)}" for name, own in one.figures.items() if name not in known]
     if failed := one.median(FAILED):
@@ -100,6 +103,12 @@ def _legend(merged: Merged) -> Iterator[str]:
         yield (
             f"× says how many times better {merged.base} is: in operations a second; at a rate, in p99; in"
             " election, in p50; in recovery, in gap_s."
+        )
+    if HOLDING.intersection(merged.workloads):
+        yield (
+            "Lock holders: servers_cores and per_client_bytes are those of all servers together while the"
+            " holders are idle. × compares servers_cores in hold, and otherwise served_s: the time from the"
+            " exit of a node until every client has had an answer."
         )
     for one in merged.subjects:
         about = " · ".join(part for part in (one.title, one.version, one.note) if part)

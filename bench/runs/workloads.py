@@ -28,6 +28,10 @@ class Workload:
     """Whether calls can begin at a rate. They cannot where one waits for another."""
     spreads: bool = True
     """Whether its callers can be spread over clients. They cannot where the workload makes its own."""
+    holds: bool = False
+    """Each client holds a lock and calls nothing, so only the number of clients can be chosen."""
+    ends_servers: bool = False
+    """Whether it ends servers, which the harness starts again."""
     has_values: bool = False
     """Whether the size of values matters."""
     value_bytes: tuple[int, ...] = ()
@@ -48,6 +52,9 @@ def check_clients(workload: str, callers: int, clients: int) -> None:
 
 
 _WRITE: Final = "put an entry of a map, with a random one of the existing keys"
+_HOLD: Final = "a client holds its own lock for a second, and calls nothing"
+_SERVED: Final = "served_s is the time from the exit of a node until every client has had an answer"
+_HOLDERS: Final = (1000,)
 WORKLOADS: Final[dict[str, Workload]] = {
     "write": Workload(title=_WRITE, unit="writes", has_values=True),
     "read": Workload(title="get an entry of a map, linearizably", unit="reads", has_values=True),
@@ -141,6 +148,20 @@ WORKLOADS: Final[dict[str, Workload]] = {
         " without an acknowledged write, serving_s the time from the start of the new process until it"
         " serves",
         unit="writes", callers=(1,), fixed_callers=True, at_rate=False, spreads=False, has_values=True,
+        ends_servers=True,
+    ),
+    "hold": Workload(
+        title=f"{_HOLD}; servers_cores is the CPU use of all servers, per_client_bytes the growth of their"
+        " memory for each client",
+        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True,
+    ),
+    "hold-kill": Workload(
+        title=f"{_HOLD}; then the leading node is killed and restarted; {_SERVED}",
+        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True, ends_servers=True,
+    ),
+    "hold-restart": Workload(
+        title=f"{_HOLD}; then each node in turn is stopped and restarted; {_SERVED}",
+        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True, ends_servers=True,
     ),
     "values": Workload(
         title=_WRITE + " and values of 16 bytes to 64 KiB", unit="writes", callers=(64,), has_values=True,
@@ -148,3 +169,5 @@ WORKLOADS: Final[dict[str, Workload]] = {
     ),
 }
 """By name. Results of a workload with ``load`` are kept under that name."""
+HOLDING: Final = frozenset(name for name, kind in WORKLOADS.items() if kind.holds)
+"""The workloads of ``quorate.bench.fleet``."""

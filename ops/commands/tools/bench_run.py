@@ -69,12 +69,14 @@ def run(
     workloads
         What the load does: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery or values.
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery, values,
+        hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients
         Spread the callers over this many clients, each with its own connections and session. Without
-        --callers, each client has one caller. Default: all callers share one client.
+        --callers, each client has one caller. Default: all callers share one client. In hold, hold-kill
+        and hold-restart, the number of lock holders (default 1,000).
     rate
         Start this many calls per second, even if earlier ones are still waiting. Latency then counts from
         when a call was due, and --callers limits the concurrent calls (default 1,024). Without --rate, each

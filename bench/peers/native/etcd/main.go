@@ -24,6 +24,7 @@ const callersEach = 64
 type shape struct {
 	target     string
 	workload   string
+	holders    string
 	callers    int
 	clients    int
 	valueBytes int
@@ -39,6 +40,7 @@ func parse() shape {
 	flag.StringVar(&s.workload, "workload", "write", "one of "+strings.Join(names(), ", "))
 	flag.IntVar(&s.callers, "callers", 1, "calls under way at once")
 	flag.IntVar(&s.clients, "clients", 1, "clients, spread over the endpoints; 1: a connection to the first for 64 callers")
+	flag.StringVar(&s.holders, "holders", "", "hold a lock with this prefix in each client, for quorate.bench.fleet")
 	flag.IntVar(&s.valueBytes, "value-bytes", 128, "size of the values")
 	flag.IntVar(&s.keys, "keys", 1000, "number of keys")
 	flag.Float64Var(&s.rate, "rate", 0, "calls a second, begun whether earlier ones are answered or not")
@@ -133,13 +135,20 @@ func connectTo(s shape, number int) (*clientv3.Client, error) {
 	return client, nil
 }
 
+func begin(ctx context.Context, s shape) error {
+	if s.holders != "" {
+		return hold(ctx, s)
+	}
+	found, err := run(ctx, s)
+	if err != nil {
+		return err
+	}
+	return found.print(os.Stdout)
+}
+
 func main() {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, os.Stderr))
-	found, err := run(context.Background(), parse())
-	if err == nil {
-		err = found.print(os.Stdout)
-	}
-	if err != nil {
+	if err := begin(context.Background(), parse()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

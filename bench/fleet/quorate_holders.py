@@ -1,0 +1,82 @@
+"""A process of Quorate's clients that hold a lock each, as :mod:`quorate.bench.fleet.checks` describes it."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+from typing import Final
+
+import msgspec
+import trio
+
+from quorate.bench.fleet.checks import SESSION_SECONDS, Checked
+from quorate.bench.fleet.clients import AT_ONCE, connected
+from quorate.bench.runs.recording import LoadFailed, first_cause, settle_process
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.types.lock.handle import Grant, Lock
+
+MODULE: Final = "quorate.bench.fleet.quorate_holders"
+
+
+async def _hold(url: str, count: int, prefix: str, asked: trio.Semaphore) -> None:
+    held: list[tuple[Lock, Grant]] = []
+    turns = trio.Semaphore(AT_ONCE)
+
+    async def acquire(lock: Lock) -> None:
+        async with turns:
+            held.append((lock, await lock.acquire()))
+
+    async with connected(url, count, session_timeout=SESSION_SECONDS) as clients:
+        async with trio.open_nursery() as nursery:
+            for number, client in enumerate(clients):
+                nursery.start_soon(acquire, client.lock(f"{prefix}{number}"))
+        while True:
+            await asked.acquire()
+            sys.stdout.write(msgspec.json.encode(await _check(held)).decode() + "\n")
+            sys.stdout.flush()
+
+
+async def _check(held: list[tuple[Lock, Grant]]) -> Checked:
+    began, seconds, lost = time.perf_counter(), list[float](), 0
+
+    async def check(lock: Lock, grant: Grant) -> None:
+        nonlocal lost
+        holder = await lock.holder()
+        seconds.append(time.perf_counter() - began)
+        lost += bool(grant.lost) or holder is None or holder.token != grant.token
+
+    async with trio.open_nursery() as nursery:
+        for lock, grant in held:
+            nursery.start_soon(check, lock, grant)
+    return Checked(seconds, lost)
+
+
+async def _run(url: str, count: int, prefix: str) -> None:
+    asked = trio.Semaphore(0)
+    async with trio.open_nursery() as nursery, trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
+        nursery.start_soon(_hold, url, count, prefix, asked)
+        async for data in stdin:
+            for _ in range(data.count(b"\n")):
+                asked.release()
+        nursery.cancel_scope.cancel()
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(prog=f"python -m {MODULE}", description="Hold a lock in each client.")
+    parser.add_argument("--target", required=True, help="URL of the cluster")
+    parser.add_argument("--clients", required=True, type=int)
+    parser.add_argument("--holders", required=True, help="prefix of the locks' names")
+    given = parser.parse_args()
+    settle_process()
+    try:
+        trio.run(_run, given.target, given.clients, given.holders)
+    except* (QuorateError, LoadFailed, OSError) as errors:
+        cause = first_cause(errors)
+        sys.exit(f"{type(cause).__name__}: {cause}")
+
+
+if __name__ == "__main__":
+    main()
