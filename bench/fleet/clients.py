@@ -20,7 +20,7 @@ from quorate.router.slots import slot_of_name
 CLIENT_SECONDS: Final = 0.05
 """The timeout of a load grows by this for each client."""
 AT_ONCE: Final = 64
-"""How many clients of a process make their first calls at the same time."""
+"""How many clients of a process make their first calls, or check their locks, at the same time."""
 _WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv")
 _READ_EVERYWHERE: Final = ("read", "read-sequential")
 """Workloads in which a caller's random keys may lead it to every group."""
@@ -28,13 +28,14 @@ _READ_EVERYWHERE: Final = ("read", "read-sequential")
 
 @asynccontextmanager
 async def connected(url: str, number: int, session_timeout: float = 10.0) -> AsyncIterator[list[Client]]:
-    """Opens ``number`` clients for a block, and closes them concurrently. Raises LoadFailed if the process
-    may not open so many connections."""
+    """Opens ``number`` clients one after the other for a block, and closes them concurrently. Raises
+    LoadFailed if the process may not open so many connections."""
     allow_clients(number, len(parse_url(url).addresses))
     is_over = anyio.Event()
 
     async def keep(*, task_status: TaskStatus[Client]) -> None:
         async with connect(url, session_timeout=session_timeout) as client:
+            await client.shard_map()  # Thousands of clients that connect at once would time out, and retry.
             task_status.started(client)
             await is_over.wait()
 

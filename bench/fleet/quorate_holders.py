@@ -6,6 +6,7 @@ import argparse
 import os
 import sys
 import time
+import traceback
 from typing import Final
 
 import msgspec
@@ -13,8 +14,7 @@ import trio
 
 from quorate.bench.fleet.checks import SESSION_SECONDS, Checked
 from quorate.bench.fleet.clients import AT_ONCE, connected
-from quorate.bench.runs.recording import LoadFailed, first_cause, settle_process
-from quorate.primitives.errors import QuorateError
+from quorate.bench.runs.recording import first_cause, settle_process
 from quorate.primitives.types.lock.handle import Grant, Lock
 
 MODULE: Final = "quorate.bench.fleet.quorate_holders"
@@ -40,10 +40,12 @@ async def _hold(url: str, count: int, prefix: str, asked: trio.Semaphore) -> Non
 
 async def _check(held: list[tuple[Lock, Grant]]) -> Checked:
     began, seconds, lost = time.perf_counter(), list[float](), 0
+    turns = trio.Semaphore(AT_ONCE)  # All at once would delay the keepalives, and cause the losses it counts.
 
     async def check(lock: Lock, grant: Grant) -> None:
         nonlocal lost
-        holder = await lock.holder()
+        async with turns:
+            holder = await lock.holder()
         seconds.append(time.perf_counter() - began)
         lost += bool(grant.lost) or holder is None or holder.token != grant.token
 
@@ -73,9 +75,12 @@ def main() -> None:
     settle_process()
     try:
         trio.run(_run, given.target, given.clients, given.holders)
-    except* (QuorateError, LoadFailed, OSError) as errors:
-        cause = first_cause(errors)
-        sys.exit(f"{type(cause).__name__}: {cause}")
+    except Exception as error:
+        # The load reports only the last line, which in the traceback of a group says nothing.
+        traceback.print_exception(error)
+        cause = first_cause(error)
+        where = traceback.extract_tb(cause.__traceback__)[-1]
+        sys.exit(f"{cause!r} at {where.filename}:{where.lineno}")
 
 
 if __name__ == "__main__":

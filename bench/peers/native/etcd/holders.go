@@ -18,6 +18,7 @@ import (
 const (
 	sessionSeconds = 10 // As bench.fleet.checks.SESSION_SECONDS.
 	atOnce         = 64
+	acquireTries   = 3
 	// etcd may drop a call that reaches a server without a leader, so a check is repeated after this time.
 	checkTimeout = 5 * time.Second
 	checkPause   = 50 * time.Millisecond
@@ -34,6 +35,8 @@ type checked struct {
 type holder struct {
 	session *concurrency.Session
 	mutex   *concurrency.Mutex
+	// failures counts the failed calls that no check has reported yet.
+	failures int
 }
 
 func (h *holder) acquire(ctx context.Context, target, name string) error {
@@ -41,15 +44,24 @@ func (h *holder) acquire(ctx context.Context, target, name string) error {
 	if err != nil {
 		return err
 	}
-	if h.session, err = concurrency.NewSession(client, concurrency.WithTTL(sessionSeconds)); err != nil {
-		return err
+	// A write times out if the leader changes. Locking again with the same session is safe.
+	for ; h.failures < acquireTries; h.failures++ {
+		if h.session == nil {
+			if h.session, err = concurrency.NewSession(client, concurrency.WithTTL(sessionSeconds)); err != nil {
+				continue
+			}
+			h.mutex = concurrency.NewMutex(h.session, name)
+		}
+		if err = h.mutex.Lock(ctx); err == nil {
+			break
+		}
 	}
-	h.mutex = concurrency.NewMutex(h.session, name)
-	return h.mutex.Lock(ctx)
+	return err
 }
 
 // check reads the lock linearizably until it gets an answer. A lock is lost if the client or etcd says so.
 func (h *holder) check(ctx context.Context) (lost bool, failures int) {
+	failures, h.failures = h.failures, 0
 	for ; ; failures++ {
 		bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 		found, err := h.session.Client().Get(bounded, h.mutex.Key())
@@ -88,10 +100,12 @@ func checkAll(ctx context.Context, holders []holder) checked {
 	var found checked
 	var guard sync.Mutex
 	var group sync.WaitGroup
-	began := time.Now()
+	began, turns := time.Now(), make(chan struct{}, atOnce)
 	for number := range holders {
 		group.Go(func() {
+			turns <- struct{}{}
 			lost, failures := holders[number].check(ctx)
+			<-turns
 			guard.Lock()
 			defer guard.Unlock()
 			found.Seconds = append(found.Seconds, time.Since(began).Seconds())
