@@ -60,6 +60,11 @@ def pretended(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Any]]:
         (["--workloads", ""], "expected names separated by commas"),
         (["--callers", "0"], "0: expected a number above 0"),
         (["--callers", "1,10001"], "--callers 10001: at most 10,000"),
+        (["--clients", "0"], "0: expected a number above 0"),
+        (["--clients", "10001"], "--clients 10001: at most 10,000"),
+        (["--clients", "8", "--callers", "4"], "8: more clients than callers of write; choose at most 4"),
+        (["--clients", "2", "--workloads", "fanout"], "--clients 2: fanout makes its own clients; run it"),
+        (["--clients", "2", "--subjects", "pysyncobj"], "--clients 2: pysyncobj has only one client; remove"),
         (["--value-bytes", "2000000"], "--value-bytes 2000000: at most 1,048,576"),
         (["--groups", "5000"], "--groups 5000: at most 1,024"),
         (["--rate", "fast"], "fast: expected a number of calls per second above 0"),
@@ -120,6 +125,16 @@ def test_a_run_is_saved_with_the_command_that_repeats_it(run: Ran, pretended: li
     assert second.command == first.command
     shapes = [[(one.subject, one.shape, one.repeat) for one in run.measurements] for run in (first, second)]
     assert shapes[0] == shapes[1]
+
+
+def test_a_run_with_clients_leaves_out_and_names_systems_with_one(run: Ran, pretended: list[Any]) -> None:
+    code, out, err = run("--workloads", "write", "--clients", "2,4", "-o", "r.json")
+    assert code == 0, err
+    assert "quorate-embedded is left out: it has only one client, not 4" in err
+    assert "4 callers, 4 clients" in out
+    found = read(Path("r.json"))
+    assert "--clients 2,4" in found.command
+    assert "quorate-embedded" not in {one.subject for one in found.measurements}
 
 
 def test_tls_is_measured_in_turns_and_the_results_state_it(run: Ran, pretended: list[Any]) -> None:
