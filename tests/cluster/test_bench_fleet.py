@@ -36,8 +36,10 @@ async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: N
         async with checks.started(program, node.url, 5, clients_each=3) as holders:
             first = await holders.check()
             async with connect(node.url) as client:
-                await client.lock("bench-held-3-1").delete()
+                assert await client.lock("bench-held-3-1").delete()
             second = await holders.check()
+            while not second.lost:  # A deleted lock stays with its holder until that learns of the deletion.
+                second = await holders.check()
     assert (len(first.seconds), first.lost, second.lost) == (5, 0, 1)
 
 
