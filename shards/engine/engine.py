@@ -361,7 +361,11 @@ class Engine:
             self._elections.round(now_ms)
         if not self._greetings.is_idle:
             self._greetings.round(now_ms)
-        active = self._advance(now_ms, send)
+        stepped = self._advance(now_ms, send)
+        active = {
+            group: driver for group, driver in stepped.items()
+            if not driver.may_apply_later or self.watches.has_streams(group)
+        }
         if send is not None:
             peers, sync_round = self.out.take_peers(), self.writer.wanted()
             if peers or sync_round is not None:
@@ -392,7 +396,7 @@ class Engine:
             self.journal.add_slow(now_ms, effects.slow)
         effects.traced = self.counts.traces.take()
         effects.sync_round = self.writer.wanted()
-        effects.wake_in_ms = self._wake_in_ms(now_ms, active)
+        effects.wake_in_ms = self._wake_in_ms(now_ms, stepped)
         return effects
 
     def _tick(self, now_ms: int) -> None:

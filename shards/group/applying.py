@@ -64,7 +64,7 @@ class Applying:
         "_committed_us", "_deadline_ms", "_epoch", "_events", "_flushed", "_group", "_hash_due", "_hash_jobs",
         "_leases", "_levels", "_opener", "_revision", "_store", "_sure_until", "_to_apply", "_wants_flush",
         "applied", "applied_bytes", "asks_level", "changes", "firing", "flushed_bytes", "has_moved",
-        "is_unsure", "opened", "waiters",
+        "is_unsure", "opened", "taken_cost", "waiters",
     )
 
     def __init__(
@@ -104,6 +104,8 @@ class Applying:
         self._store: Final = store
         self._flushed: Index = stored.applied
         self._to_apply: list[Entry] = []
+        self.taken_cost = 0
+        """The cost of all entries that were queued since the queue was last empty."""
         self._committed_us = 0
         """When the first entry that waits was committed."""
         self._events: list[tuple[bytes, bytes, bytes]] = []
@@ -185,7 +187,9 @@ class Applying:
     def take(self, committed: Sequence[Entry], now_us: int = 0) -> None:
         """Queues newly committed entries, in log order."""
         if not self._to_apply:
-            self._committed_us = now_us
+            self._committed_us, self.taken_cost = now_us, 0
+        for entry in committed:
+            self.taken_cost += ENTRY_COST + len(entry.data)
         self._to_apply.extend(committed)
 
     def apply(self, now_ms: int, led_term: Term, out: Outbox, budget: int) -> Membership | None:

@@ -14,7 +14,7 @@ from typing import Final
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import (
     FIXED_REVISIONS,
     Expire,
@@ -60,6 +60,9 @@ from quorate.shards.ports.effects import Priority
 from quorate.shards.ports.requests import NO_REPLY
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import Batch, StoredReplica, TimedGroups
+
+GATHERED_COST_MAX: Final = 16 << 10
+"""A follower lets entries of this cost gather before it applies them: about two milliseconds of work."""
 
 
 class GroupDriver:
@@ -112,6 +115,8 @@ class GroupDriver:
         """How many timers the next FIRE record may fire."""
         self._has_due_timers = False
         """Whether the last FIRE record left timers that had expired."""
+        self._is_fed = False
+        """Whether the last message brought a leader's entries, and no tick has passed since."""
 
     # --- What arrives -------------------------------------------------------------------------------
 
@@ -147,15 +152,16 @@ class GroupDriver:
             return False
         replica = self.replica
         replica.step(message)
+        self._is_fed = message.kind == MessageKind.APPEND and len(message.entries) > 0
         if message.kind == MessageKind.HEARTBEAT and message.term == replica.term:
             self._log_time.heard(message.term, message.clock)
-        return replica.has_work
+        return replica.has_work or self.applying.may_apply
 
     def tick(self, now_ms: int, number: int) -> None:
         """Advances the replica's timeouts by one tick. The node numbers its ticks."""
         if self.is_halted:
             return
-        replica = self.replica
+        replica, self._is_fed = self.replica, False
         if replica.role == Role.LEADER:
             replica.clock = self._log_time.now_ms(now_ms) if self.leadership.term == replica.term else 0
             if replica.membership.outgoing:  # A joint membership is left as soon as it has taken effect.
@@ -413,11 +419,27 @@ class GroupDriver:
 
     # --- Applying -----------------------------------------------------------------------------------
 
+    @property
+    def may_apply_later(self) -> bool:
+        """Whether committed entries may wait for more of them, until the next tick at most.
+
+        Applying many at once keeps their code in the processor's caches, and no client waits for a follower
+        unless it reads there. Any other message ends the wait: a leader that wants a follower to know the
+        commit index, or to take over, sends one. Group 0 never waits, since the whole node acts on its state.
+        """
+        return (
+            self._is_fed and self.applying.may_apply and self.applying.taken_cost < GATHERED_COST_MAX
+            and self.replica.role == Role.FOLLOWER and self.replica.leader != 0
+            and not self.reads.are_due and self.group != SYSTEM_GROUP
+        )
+
     def has_more(self, now_ms: int) -> bool:
         """Whether there is work left that no event will announce. One Ready hands out a bounded part, for
         example."""
         if self.replica.commit > self.applying.applied and not self.applying.is_unsure:
             return True
+        if self.replica.role == Role.CANDIDATE and self.replica.has_ready:
+            return True  # A transfer's election has begun with the last applied entry, and needs its votes.
         if self.reads.linearizable.freshness_checks:
             return True
         if self.intake.proposals.is_holding and self.replica.uncommitted_bytes < UNCOMMITTED_LARGE_BYTES:

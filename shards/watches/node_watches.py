@@ -200,6 +200,10 @@ class NodeWatches:
             if group.has_more():
                 self._groups.touch(driver)
 
+    def has_streams(self, group: GroupId) -> bool:
+        """Whether this node serves a watch from its replica of the group."""
+        return group in self._watched
+
     def drivers(self) -> list[GroupDriver]:
         """The replicas with streams. Each round has something to do for them."""
         groups = self._groups.all
