@@ -70,13 +70,14 @@ _EPOLL: Final[Callable[[], Epoll]] = getattr(select, "epoll", SelectorEpoll)
 class SystemPoller:
     """Calls back for readable sockets. Use it from one thread, except where a method allows others."""
 
-    __slots__ = ("_calls", "_epoll", "_waker", "_watching", "door")
+    __slots__ = ("_calls", "_epoll", "_heard", "_waker", "_watching", "door")
 
     def __init__(self, epoll: Callable[[], Epoll] = _EPOLL) -> None:
         self._epoll: Final = epoll()
         self._watching: Final[dict[int, Callable[[], None]]] = {}
         """The callback for each descriptor."""
         self._calls: Final[deque[tuple[Callable[..., object], tuple[Any, ...]]]] = deque()
+        self._heard: Final[set[tuple[int, int]]] = set()
         self.door, self._waker = os.pipe()
         """Becomes readable after :meth:`wake`."""
         os.set_blocking(self.door, False)
@@ -108,10 +109,18 @@ class SystemPoller:
     def take(self) -> None:
         """Calls the callback of every readable socket once. Never blocks."""
         watching = self._watching
-        for fd, _ in self._epoll.poll(0, len(watching)):
+        readable = self._epoll.poll(0, len(watching))
+        self._heard.update(readable)
+        for fd, _ in readable:
             arrived = watching.get(fd)
             if arrived is not None:  # Another callback may have removed it.
                 arrived()
+
+    def count_senders(self) -> int:
+        """How many sockets :meth:`take` has found readable since the last count."""
+        count = len(self._heard)
+        self._heard.clear()
+        return count
 
     def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
         """Lets the next :meth:`take` run ``call``, and wakes the owner for it. Safe from any thread."""

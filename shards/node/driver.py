@@ -4,7 +4,8 @@ It sleeps until a packet arrives, until :class:`Waker` is called, or until the t
 for. It then collects everything that has arrived, so that one round handles it all.
 
 A pass of the event loop costs as much as a small round. While packets follow one another closely, a node with
-a process of its own therefore waits for them itself, and lets other tasks run every few milliseconds.
+a process of its own therefore waits for them itself, and lets other tasks run every few milliseconds. With
+many clients and no idle processor it runs its rounds at intervals instead, see :class:`Gathering`.
 
 In a user's process KeyboardInterrupt is for the user's code. The tasks of nodes and clients are protected
 from it: otherwise it could be raised in the middle of a round.
@@ -28,6 +29,7 @@ from quorate.shards.node.effects import ClientSender, EffectRunner, PeerSender
 from quorate.shards.ports.effects import Effects, TracedCall
 from quorate.shards.ports.store import Syncer
 from quorate.shards.process.faults import Contained
+from quorate.shards.process.gathering import Gathering
 from quorate.shards.system.timing import Timing
 
 HAND_OVER_S: Final = 1.0
@@ -80,9 +82,10 @@ class Leaderships(Protocol):
 class DirectWait:
     """Waits for a poller's sockets without the event loop, which stands still meanwhile."""
 
-    __slots__ = ("_sockets", "_wakes")
+    __slots__ = ("_gathering", "_sockets", "_wakes")
 
-    def __init__(self, poller: SystemPoller) -> None:
+    def __init__(self, poller: SystemPoller, gathering: Gathering | None = None) -> None:
+        self._gathering: Final = gathering or Gathering(time.monotonic(), poller.count_senders)
         self._sockets: Final = select.poll()
         self._sockets.register(poller.fileno(), select.POLLIN)
         self._wakes: Final = select.poll()
@@ -92,6 +95,14 @@ class DirectWait:
         """Waits for up to ``BLOCK_MS`` until a socket is readable or another thread has called. If ``held``,
         it waits only for such a call. Returns whether something has come."""
         return bool((self._wakes if held else self._sockets).poll(BLOCK_MS))
+
+    def gather(self, began: float, ended: float) -> bool:
+        """Lets input gather after a round with these times, if that pays. Returns whether it does."""
+        interval_s = self._gathering.interval_s(ended)
+        left_s = interval_s - (ended - began)
+        if left_s > 0:
+            time.sleep(left_s)
+        return interval_s > 0
 
 
 class Waker:
@@ -174,6 +185,8 @@ class Waker:
         first = began = time.monotonic()
         wait_ms, held = step()
         ended = time.monotonic()
+        if wait_ms > 0 and self._direct.gather(began, ended):
+            return 0, False  # Input has most likely come, and looking costs less than waiting.
         is_busy = began - self._ended < BUSY_S
         while is_busy and wait_ms > 0 and not self._is_called:
             if ended - began > SMALL_S or ended - first > ALONE_S or not self._direct.wait(held=held):

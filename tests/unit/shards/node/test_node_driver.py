@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -14,6 +16,7 @@ from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.store import StoreFailed
+from quorate.shards.process.gathering import INTERVAL_MAX_S, Gathering
 from tests.helpers.waiting import GUARD_S
 
 
@@ -81,11 +84,11 @@ class FakeClients:
 
 
 class Rig:
-    def __init__(self, *, owns_loop: bool = False) -> None:
+    def __init__(self, *, owns_loop: bool = False, gathering: Gathering | None = None) -> None:
         self.engine = FakeEngine()
         self.said = Said()
         self.poller = SystemPoller()
-        self.waker = Waker(self.poller, DirectWait(self.poller) if owns_loop else None)
+        self.waker = Waker(self.poller, DirectWait(self.poller, gathering) if owns_loop else None)
         self.readies = 0
         names = {NodeId(1): "a", NodeId(2): "b"}
         self.driver = Driver(
@@ -273,6 +276,26 @@ async def test_rounds_for_a_stream_of_packets_skip_the_event_loop_but_other_task
                     passes += 1
                 nursery.cancel_scope.cancel()
     assert 0 < passes < 1000
+
+
+@pytest.mark.parametrize(("wake_in_ms", "pauses"), [(1000, True), (0, False)])
+async def test_a_node_that_gathers_input_pauses_unless_it_has_work_left(
+    wake_in_ms: int, pauses: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    slept: list[float] = []
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=slept.append)
+    monkeypatch.setattr("quorate.shards.node.driver.time", clock)
+    always_queued = Gathering(time.monotonic() - 1, lambda: 1000, iter(range(10**9)).__next__)
+    rig = Rig(owns_loop=True, gathering=always_queued)
+    rig.engine.idle_ms = wake_in_ms
+    with trio.fail_after(GUARD_S), closing(rig.poller):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(rig.driver.run, rig.said)
+            while len(rig.engine.rounds) < 200:  # So other tasks run between the rounds.
+                await trio.lowlevel.checkpoint()
+            nursery.cancel_scope.cancel()
+    assert bool(slept) == pauses
+    assert all(0 <= seconds <= INTERVAL_MAX_S for seconds in slept)
 
 
 async def test_a_node_with_its_own_event_loop_waits_for_the_end_of_a_sync() -> None:

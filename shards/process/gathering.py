@@ -1,0 +1,70 @@
+"""Lets the calls of many clients gather, while the node has to wait for a processor.
+
+A round costs about as much as three writes before it has handled any: the thread wakes with cold caches, and
+sends a packet to each peer, which wakes there too. One client fills a round by itself, since its calls share
+packets. Hundreds of clients send one call each, and a node that reacts at once spends most of its time on
+rounds of two or three calls.
+
+A pause after each round makes rounds fewer and larger. But a write passes through four rounds, so pauses only
+add latency on a machine with an idle processor. They pay when processors are scarce: calls wait there anyway,
+and what the node saves shortens that wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+REVIEW_S: Final = 0.05
+"""How often the interval is chosen anew."""
+SENDERS_MIN: Final = 32
+"""Fewer sockets than this, between two reviews, cannot fill larger rounds."""
+INTERVAL_FOR_SENDER_S: Final = 0.000_03
+"""Each client waits for its answer before it calls again, so a long interval would limit a few of them."""
+INTERVAL_MAX_S: Final = 0.004
+QUEUED_SHARE_MIN: Final = 0.1
+"""Processors are scarce if the thread waits for one during this share of the time."""
+SCARCE_S: Final = 0.5
+"""They count as scarce for this long after that. The pauses often end the shortage, but not its cause."""
+
+
+def queued_s() -> float:
+    """How long this thread has waited for a processor in all. Only Linux tells; elsewhere it is 0."""
+    try:
+        with open("/proc/thread-self/schedstat", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) / 1e9
+    except OSError:
+        return 0.0
+
+
+class Gathering:
+    """Chooses the interval between a node's rounds."""
+
+    __slots__ = (
+        "_count_senders", "_interval_s", "_queued", "_queued_s", "_read_at", "_reviewed_at", "_scarce_until",
+    )
+
+    def __init__(
+        self, now: float, count_senders: Callable[[], int], queued: Callable[[], float] = queued_s
+    ) -> None:
+        """``count_senders`` returns how many sockets have had input since it was last called."""
+        self._count_senders: Final = count_senders
+        self._queued: Final = queued
+        self._interval_s = 0.0
+        self._reviewed_at = self._read_at = self._scarce_until = now
+        self._queued_s = queued()
+
+    def interval_s(self, now: float) -> float:
+        """The least time from the start of one round to that of the next. Mostly 0."""
+        if now - self._reviewed_at >= REVIEW_S:
+            self._reviewed_at, senders = now, self._count_senders()
+            gathers = senders >= SENDERS_MIN and self._are_processors_scarce(now)
+            self._interval_s = min(senders * INTERVAL_FOR_SENDER_S, INTERVAL_MAX_S) if gathers else 0.0
+        return self._interval_s
+
+    def _are_processors_scarce(self, now: float) -> bool:
+        queued = self._queued()
+        if queued - self._queued_s >= (now - self._read_at) * QUEUED_SHARE_MIN:
+            self._scarce_until = now + SCARCE_S
+        self._queued_s, self._read_at = queued, now
+        return now < self._scarce_until
