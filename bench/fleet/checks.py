@@ -8,8 +8,11 @@ outlives the load.
 
 from __future__ import annotations
 
+import argparse
 import subprocess
-from collections.abc import AsyncIterator, Sequence
+import sys
+import traceback
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from tempfile import TemporaryFile
 from typing import IO, Final
@@ -17,7 +20,7 @@ from typing import IO, Final
 import msgspec
 import trio
 
-from quorate.bench.runs.recording import LoadFailed
+from quorate.bench.runs.recording import LoadFailed, first_cause, settle_process
 from quorate.bench.runs.runner import last_words
 
 SESSION_SECONDS: Final = 10
@@ -35,6 +38,30 @@ class Checked(msgspec.Struct, frozen=True):
     """Locks that are lost by now, according to their client or to the cluster."""
     errors: int = 0
     """Calls that failed and were repeated."""
+
+
+def print_checked(checked: Checked) -> None:
+    """Answers the load, in a process of holders."""
+    sys.stdout.write(msgspec.json.encode(checked).decode() + "\n")
+    sys.stdout.flush()
+
+
+def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
+    """Runs the command line of such a process. ``hold`` takes the values of its three options."""
+    parser = argparse.ArgumentParser(prog=f"python -m {module}", description="Hold a lock in each client.")
+    parser.add_argument("--target", required=True, help="URL of the cluster")
+    parser.add_argument("--clients", required=True, type=int)
+    parser.add_argument("--holders", required=True, help="prefix of the locks' names")
+    given = parser.parse_args()
+    settle_process()
+    try:
+        hold(given.target, given.clients, given.holders)
+    except Exception as error:
+        # The load reports only the last line, which in the traceback of a group says nothing.
+        traceback.print_exception(error)
+        cause = first_cause(error)
+        where = traceback.extract_tb(cause.__traceback__)[-1]
+        sys.exit(f"{cause!r} at {where.filename}:{where.lineno}")
 
 
 class Holders:

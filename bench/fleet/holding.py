@@ -45,7 +45,8 @@ async def measure(
         raise LoadFailed(f"{shape.workload} needs --pids, one for each of {count} servers, not {len(pids)}")
     check_servers(pids, shape.clients)
     before_mb = sum(map(resident_mb, pids))
-    async with checks.started(system.program, arguments.target, shape.clients) as holders:
+    processes = checks.started(system.program, arguments.target, shape.clients, system.clients_each)
+    async with processes as holders:
         fleet = Fleet(system, holders, pids, shape.clients)
         await fleet.check()
         await trio.sleep(arguments.warm_up)

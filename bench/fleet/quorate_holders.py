@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 import sys
 import time
-import traceback
 from typing import Final
 
-import msgspec
 import trio
 
-from quorate.bench.fleet.checks import SESSION_SECONDS, Checked
+from quorate.bench.fleet.checks import SESSION_SECONDS, Checked, print_checked, run_holders
 from quorate.bench.fleet.clients import AT_ONCE, connected
-from quorate.bench.runs.recording import first_cause, settle_process
 from quorate.primitives.types.lock.handle import Grant, Lock
 
 MODULE: Final = "quorate.bench.fleet.quorate_holders"
@@ -34,8 +30,7 @@ async def _hold(url: str, count: int, prefix: str, asked: trio.Semaphore) -> Non
                 nursery.start_soon(acquire, client.lock(f"{prefix}{number}"))
         while True:
             await asked.acquire()
-            sys.stdout.write(msgspec.json.encode(await _check(held)).decode() + "\n")
-            sys.stdout.flush()
+            print_checked(await _check(held))
 
 
 async def _check(held: list[tuple[Lock, Grant]]) -> Checked:
@@ -65,23 +60,5 @@ async def _run(url: str, count: int, prefix: str) -> None:
         nursery.cancel_scope.cancel()
 
 
-def main() -> None:
-    """Runs the command line."""
-    parser = argparse.ArgumentParser(prog=f"python -m {MODULE}", description="Hold a lock in each client.")
-    parser.add_argument("--target", required=True, help="URL of the cluster")
-    parser.add_argument("--clients", required=True, type=int)
-    parser.add_argument("--holders", required=True, help="prefix of the locks' names")
-    given = parser.parse_args()
-    settle_process()
-    try:
-        trio.run(_run, given.target, given.clients, given.holders)
-    except Exception as error:
-        # The load reports only the last line, which in the traceback of a group says nothing.
-        traceback.print_exception(error)
-        cause = first_cause(error)
-        where = traceback.extract_tb(cause.__traceback__)[-1]
-        sys.exit(f"{cause!r} at {where.filename}:{where.lineno}")
-
-
 if __name__ == "__main__":
-    main()
+    run_holders(MODULE, lambda url, count, prefix: trio.run(_run, url, count, prefix))

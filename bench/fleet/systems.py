@@ -11,7 +11,8 @@ from typing import Final
 
 import trio
 
-from quorate.bench.fleet import quorate_holders
+from quorate.bench.fleet import bare_holders, quorate_holders
+from quorate.bench.fleet.checks import CLIENTS_EACH
 from quorate.bench.peers.catalog import ETCD_PROGRAM
 from quorate.bench.peers.etcd_server import etcd_leads, etcd_serves
 from quorate.bench.peers.loading import affirms, find_leader
@@ -33,9 +34,11 @@ class System:
     """Finds the index of the server that leads the most locks. Raises LoadFailed."""
     serves: Callable[[str], Awaitable[bool]]
     """Whether the server at an address serves."""
+    clients_each: int = CLIENTS_EACH
+    """The most clients of one process."""
 
 
-def _quorate(url: str) -> System:
+def _quorate(holders: str, clients_each: int, url: str) -> System:
     cluster = parse_url(url)
 
     async def leader() -> int:
@@ -48,8 +51,9 @@ def _quorate(url: str) -> System:
             raise LoadFailed(f"none of {', '.join(cluster.addresses)} leads a group")
         return cluster.addresses.index(busiest)
 
-    program = (sys.executable, "-P", "-m", quorate_holders.MODULE)
-    return System(program, cluster.addresses, leader, partial(scenarios.serves, tls=cluster.tls))
+    program = (sys.executable, "-P", "-m", holders)
+    serves = partial(scenarios.serves, tls=cluster.tls)
+    return System(program, cluster.addresses, leader, serves, clients_each)
 
 
 def _etcd(target: str) -> System:
@@ -60,5 +64,9 @@ def _etcd(target: str) -> System:
     )
 
 
-SYSTEMS: Final[dict[str, Callable[[str], System]]] = {"quorate": _quorate, "etcd": _etcd}
+SYSTEMS: Final[dict[str, Callable[[str], System]]] = {
+    "quorate": partial(_quorate, quorate_holders.MODULE, CLIENTS_EACH),
+    "quorate-bare": partial(_quorate, bare_holders.MODULE, bare_holders.CLIENTS_EACH),
+    "etcd": _etcd,
+}
 """By name. Each takes the target of the load."""

@@ -280,6 +280,18 @@ class LoopSubject(QuorateSubject):
         return [*super().load(cluster, shape, seconds, warm_up), "--loop", self._loop]
 
 
+class BareSubject(QuorateSubject):
+    """The same cluster, with lock holders that run without an event loop."""
+
+    def __init__(self) -> None:
+        note = "the sessions of the Python client, without its event loop"
+        super().__init__("quorate-bare", "Quorate, bare sessions", workloads=HOLDING, note=note)
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of the load."""
+        return [*super().load(cluster, shape, seconds, warm_up), "--system", self.name]
+
+
 @dataclass(frozen=True, slots=True)
 class Embedded:
     """A node that runs in the process of the load, so that there are no servers."""
@@ -335,5 +347,6 @@ QUORATE_METRICS: Final = QuorateSubject(
 )
 QUORATE_ASYNCIO: Final = LoopSubject("asyncio")
 QUORATE_UVLOOP: Final = LoopSubject("uvloop")
+QUORATE_BARE: Final = BareSubject()
 QUORATE_ONE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)
 QUORATE_EMBEDDED: Final = EmbeddedSubject()

@@ -12,6 +12,7 @@ from quorate.bench.runs.quorate_subject import (
     LOSSY,
     QUORATE,
     QUORATE_ASYNCIO,
+    QUORATE_BARE,
     QUORATE_EMBEDDED,
     QUORATE_METRICS,
     QUORATE_NOPAXOS,
@@ -24,11 +25,12 @@ from quorate.bench.runs.subjects import Subject
 
 _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
-    QUORATE_EMBEDDED, QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY,
+    QUORATE_EMBEDDED, QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY, QUORATE_BARE,
 )
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
-_SPECIAL: Final = tuple(
-    subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
-) + tuple(subject.name for subject in (QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY, *GO_CLIENTS, *ON_POSTGRES))
-USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
+_SPECIAL: Final[tuple[Subject, ...]] = (
+    QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_TOGETHER,
+    QUORATE_NOPAXOS, *LOSSY, QUORATE_BARE, *GO_CLIENTS, *ON_POSTGRES,
+)
+USUAL: Final = tuple(name for name, subject in SUBJECTS.items() if subject not in _SPECIAL)
 """Those that are measured unless others are named."""

@@ -30,8 +30,9 @@ async def test_every_load_is_answered_through_several_clients(node: Node, worklo
     assert (load.errors, marks) == (0, ["begun", "ended"])
 
 
-async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: Node) -> None:
-    program = SYSTEMS["quorate"](node.url).program
+@pytest.mark.parametrize("system", ["quorate", "quorate-bare"])
+async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: Node, system: str) -> None:
+    program = SYSTEMS[system](node.url).program
     with trio.fail_after(GUARD_S):
         async with checks.started(program, node.url, 5, clients_each=3) as holders:
             first = await holders.check()
@@ -43,14 +44,15 @@ async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: N
     assert (len(first.seconds), first.lost, second.lost) == (5, 0, 1)
 
 
-async def test_a_process_of_holders_exits_at_the_end_of_its_input(node: Node) -> None:
+@pytest.mark.parametrize("system", ["quorate", "quorate-bare"])
+async def test_a_process_of_holders_exits_at_the_end_of_its_input(node: Node, system: str) -> None:
     options = ["--target", node.url, "--clients", "2", "--holders", "orphan-"]
     with trio.fail_after(GUARD_S):
-        await trio.run_process([*SYSTEMS["quorate"](node.url).program, *options], stdin=b"")
+        await trio.run_process([*SYSTEMS[system](node.url).program, *options], stdin=b"")
 
 
 @pytest.mark.parametrize("workload", ["hold-kill", "hold-restart"])
-@pytest.mark.parametrize("subject", ["quorate", "etcd-native"])
+@pytest.mark.parametrize("subject", ["quorate", "quorate-bare", "etcd-native"])
 def test_holders_are_served_again_after_servers_exit(subject: str, workload: str, tmp_path: Path) -> None:
     if missing := SUBJECTS[subject].missing():
         pytest.skip(missing)
