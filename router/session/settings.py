@@ -105,8 +105,8 @@ class SessionSettings:
 
     @property
     def keepalive_ms(self) -> int:
-        """Interval between keepalives while they are confirmed. If a leader freezes, the lease lasts until
-        the client has noticed, and another node leads."""
+        """The longest time between two routine keepalives, including their wait on the node. If a leader
+        freezes, the lease lasts until the client has noticed, and another node leads."""
         failover_ms = FAILOVER_MS * self.election_ms // ELECTION_MS
         return min(self.timeout_ms // 3, max(self.timeout_ms // 6, self.timeout_ms - failover_ms))
 

@@ -15,12 +15,12 @@ from collections.abc import Callable, Mapping, Set
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.engine.ticks import NEVER_MS
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import Batch
 from quorate.shards.store.store_writer import StoreWriter
 
-_NEVER: Final = 1 << 62
 _WRITTEN_A_ROUND: Final = 512
 """Groups that are due and that one round writes, at most."""
 _PACES: Final = 5
@@ -71,7 +71,7 @@ class Flushes:
         """When the next group is due."""
         for due_ms in self._due.values():
             return due_ms
-        return _NEVER
+        return NEVER_MS
 
     def round(self, now_ms: int, active: dict[GroupId, GroupDriver]) -> None:
         """Writes the groups that are due, and cuts logs from time to time. ``active``: the groups

@@ -13,10 +13,10 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.router.wire.frames import split_patience
+from quorate.shards.engine.ticks import NEVER_MS
 
 WAITING_MAX: Final = 512
 """More would make the round long that takes them all."""
-_NEVER: Final = 1 << 62
 
 
 class WaitingKeepalives:
@@ -26,7 +26,7 @@ class WaitingKeepalives:
 
     def __init__(self) -> None:
         self._frames: list[tuple[int, bytes]] = []
-        self.due_ms = _NEVER
+        self.due_ms = NEVER_MS
         """When all of them must begin."""
 
     def add(self, now_ms: int, connection: int, payload: bytes) -> bool:
@@ -40,5 +40,5 @@ class WaitingKeepalives:
 
     def take(self) -> list[tuple[int, bytes]]:
         """Returns the connection and payload of each frame. These payloads allow no further wait."""
-        frames, self._frames, self.due_ms = self._frames, [], _NEVER
+        frames, self._frames, self.due_ms = self._frames, [], NEVER_MS
         return frames
