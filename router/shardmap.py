@@ -14,7 +14,6 @@ import sys
 import zlib
 from array import array
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -179,7 +178,7 @@ def _read(cls: type[ShardMap], plain: bytes) -> ShardMap:
     at += 8 * group_count
     pairs = _numbers("Q", plain[at : at + 8 * leader_count])
     at += 8 * leader_count
-    owners, epochs = _slots(plain[at:])
+    owners, epochs = _numbers("I", plain[at : at + 4 * slots]), _numbers("I", plain[at + 4 * slots :])
     leaders = {GroupId(group): NodeId(node) for group, node in zip(pairs[0::2], pairs[1::2], strict=True)}
     return cls(version, cluster_id, salt, nodes, groups, owners, epochs, leaders)
 
@@ -201,14 +200,6 @@ def _groups(numbers: Sequence[int]) -> dict[GroupId, GroupInfo]:
         groups[group] = GroupInfo(group, tuple((replica, NodeId(node)) for replica, node in pairs))
         at = end
     return groups
-
-
-@lru_cache(maxsize=1)
-def _slots(data: bytes) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """The owners and epochs. They take most of a map's time and memory, and mostly stay as they are, so the
-    maps of all clients in a process share them."""
-    half = len(data) // 2
-    return tuple(_numbers("I", data[:half])), tuple(_numbers("I", data[half:]))
 
 
 def _numbers(kind: str, data: bytes) -> array[int]:

@@ -14,14 +14,14 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from quorate.bench.fleet.checks import SESSION_SECONDS, Checked, print_checked, run_holders
 from quorate.bench.fleet.clients import AT_ONCE
 from quorate.bench.fleet.files import allow_clients
-from quorate.bench.runs.recording import LoadFailed
+from quorate.bench.runs.recording import LoadFailed, settle_process
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
@@ -139,8 +139,8 @@ class _Holder:
             return False
 
     def _dial(self, connection: int, address: str) -> None:
-        family, kind, _, _, place = socket.getaddrinfo(*split_address(address), type=socket.SOCK_STREAM)[0]
-        link = self._sockets[connection] = socket.socket(family, kind)
+        family, place = _resolve(address)
+        link = self._sockets[connection] = socket.socket(family)
         link.setblocking(False)
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         link.connect_ex(place)  # A socket that could not connect becomes writable too.
@@ -178,6 +178,12 @@ class _Holder:
             link.close()
 
 
+@cache
+def _resolve(address: str) -> tuple[socket.AddressFamily, Any]:
+    family, _, _, _, place = socket.getaddrinfo(*split_address(address), type=socket.SOCK_STREAM)[0]
+    return family, place
+
+
 def _run(url: str, count: int, prefix: str) -> None:
     cluster, loop, random = parse_url(url), _Loop(), Random()
     allow_clients(count, len(cluster.addresses))
@@ -196,6 +202,7 @@ def _run(url: str, count: int, prefix: str) -> None:
 
     loop.selector.register(sys.stdin, selectors.EVENT_READ, read)
     loop.for_each(_Holder.acquire)
+    settle_process()  # Otherwise the garbage collector walks through all sessions while leases run out.
     while True:
         while b"\n" not in asked:
             loop.turn()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
@@ -112,7 +113,7 @@ class ClusterUpdates:
         if not blob:
             self._up_to_date()
             return
-        shard_map = ShardMap.decode(blob)
+        shard_map = _decode_map(blob)
         routes, context, dispatcher = self._connections.routes, self._context, self._dispatcher
         former = context.shard_map
         if shard_map.cluster_id != self._cluster_id:
@@ -145,3 +146,10 @@ class ClusterUpdates:
                     self._dispatcher.dirty[group] = groups[group]
         except (TypeError, ValueError) as error:
             raise malformed(FrameKind.LEADERS, items) from error
+
+
+@lru_cache(maxsize=8)
+def _decode_map(blob: bytes) -> ShardMap:
+    """A map takes milliseconds and 256 KiB, and all clients of a process ask for it when a node stops. Nodes
+    differ in the leaders that they know, so several maps are current."""
+    return ShardMap.decode(blob)
