@@ -1,14 +1,14 @@
 """Lock holders without an event loop, for fleets that would otherwise take the servers' processors.
 
 Each holder is the session of the Python client, so it renews its lease, reconnects and gives up its lock as
-that client does. One selector and one heap of timers drive all of them. There is no TLS.
+that client does. One epoll and one heap of timers drive all of them. There is no TLS.
 """
 
 from __future__ import annotations
 
 import heapq
 import os
-import selectors
+import select
 import socket
 import sys
 import time
@@ -36,6 +36,9 @@ from quorate.router.session.settings import SessionSettings
 MODULE: Final = "quorate.bench.fleet.bare_holders"
 CLIENTS_EACH: Final = 5000
 """A busy host gives each process an equal share of its processors, so more of them would starve the nodes."""
+_POLLS_A_TURN: Final = 100
+"""Of sockets, and of timers. A session whose answer lies unread takes its node for silent, and one whose
+timer is late sends no keepalive. So neither may wait for all of the others."""
 _READ_BYTES: Final = 64 << 10
 
 
@@ -43,23 +46,33 @@ class _Loop:
     """Calls back for sockets and timers."""
 
     def __init__(self) -> None:
-        self.selector: Final = selectors.DefaultSelector()
+        self._epoll: Final = select.epoll()
+        self._callbacks: Final[dict[int, Callable[[], None]]] = {}
         self.timers: Final[list[tuple[int, int]]] = []
         """A heap of times, each with the number of a holder."""
         self.holders: Final[list[_Holder]] = []
 
+    def watch(self, fd: int, events: int, callback: Callable[[], None]) -> None:
+        (self._epoll.modify if fd in self._callbacks else self._epoll.register)(fd, events)
+        self._callbacks[fd] = callback
+
+    def close(self, link: socket.socket) -> None:
+        del self._callbacks[link.fileno()]
+        link.close()
+
     def turn(self) -> None:
         """Waits for sockets until the next timer, and handles both."""
-        timers = self.timers
+        timers, callbacks = self.timers, self._callbacks
         wait_s = max(0, timers[0][0] - boottime_ms()) / 1000 if timers else None
-        for key, _ in self.selector.select(wait_s):
-            if self.selector.get_map().get(key.fd) is key:  # An earlier callback may have closed it.
-                key.data()
-        now_ms = boottime_ms()
-        while timers and timers[0][0] <= now_ms:
+        for fd, callback in [(fd, callbacks[fd]) for fd, _ in self._epoll.poll(wait_s, _POLLS_A_TURN)]:
+            if callbacks.get(fd) is callback:  # An earlier callback may have closed it.
+                callback()
+        now_ms, polls = boottime_ms(), 0
+        while timers and timers[0][0] <= now_ms and polls < _POLLS_A_TURN:
             due_ms, number = heapq.heappop(timers)
             if self.holders[number].wake_ms == due_ms:
                 self.holders[number].poll()
+                polls += 1
 
     def for_each(self, begin: Callable[[_Holder, Callable[[], None]], None]) -> None:
         """Calls ``begin`` for each holder, with a function to call at its end. Waits for all of them."""
@@ -140,18 +153,17 @@ class _Holder:
 
     def _dial(self, connection: int, address: str) -> None:
         family, place = _resolve(address)
-        link = self._sockets[connection] = socket.socket(family)
-        link.setblocking(False)
+        link = self._sockets[connection] = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         link.connect_ex(place)  # A socket that could not connect becomes writable too.
-        self._loop.selector.register(link, selectors.EVENT_WRITE, partial(self._dialled, connection))
+        self._loop.watch(link.fileno(), select.EPOLLOUT, partial(self._dialled, connection))
 
     def _dialled(self, connection: int) -> None:
         link = self._sockets[connection]
         if link.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._lose(connection)
             return
-        self._loop.selector.modify(link, selectors.EVENT_READ, partial(self._receive, connection))
+        self._loop.watch(link.fileno(), select.EPOLLIN, partial(self._receive, connection))
         self._core.connected(boottime_ms(), connection)
         self.poll()
 
@@ -174,8 +186,7 @@ class _Holder:
     def _close(self, connection: int) -> None:
         link = self._sockets.pop(connection, None)
         if link is not None:
-            self._loop.selector.unregister(link)
-            link.close()
+            self._loop.close(link)
 
 
 @cache
@@ -200,7 +211,7 @@ def _run(url: str, count: int, prefix: str) -> None:
             sys.exit()
         asked.extend(data)
 
-    loop.selector.register(sys.stdin, selectors.EVENT_READ, read)
+    loop.watch(sys.stdin.fileno(), select.EPOLLIN, read)
     loop.for_each(_Holder.acquire)
     settle_process()  # Otherwise the garbage collector walks through all sessions while leases run out.
     while True:
