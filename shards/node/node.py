@@ -311,7 +311,8 @@ async def _run(
         try:
             async with trio.open_nursery() as outer:
                 with trio.CancelScope(shield=True) as scope:
-                    outer.start_soon(_leave, driver, [one.port for one in (*gateways, grpc) if one], scope)
+                    grpc_ports = [one.port for one in (*gateways, grpc) if one]
+                    outer.start_soon(_leave, engine, driver, clients, grpc_ports, scope)
                     async with trio.open_nursery() as nursery:
                         await nursery.start(clients.run, client_listeners)
                         if config.peer is not None:
@@ -553,9 +554,11 @@ async def _admission(
     return admitted
 
 
-async def _leave(driver: Driver, ports: Sequence[Port], scope: trio.CancelScope) -> None:
+async def _leave(
+    engine: Engine, driver: Driver, clients: ClientServer, ports: Sequence[Port], scope: trio.CancelScope
+) -> None:
     """Hands the node's leaderships over before it stops, so that its groups need no election, and sends
-    clients of gRPC to other nodes."""
+    its clients to other nodes."""
     try:
         await trio.sleep_forever()
     finally:
@@ -564,6 +567,8 @@ async def _leave(driver: Driver, ports: Sequence[Port], scope: trio.CancelScope)
                 for port in ports:
                     nursery.start_soon(port.leave)
                 await driver.hand_over()
+            if engine.forwarding.up:  # Without another node, each moment until the restart is an outage.
+                await clients.dismiss()
         scope.cancel()
 
 

@@ -55,6 +55,11 @@ from quorate.shards.process.logs import log
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 """If a client leaves more answers than this unread, its connection is closed."""
+DISMISSED_AT_ONCE: Final = 100
+DISMISS_PAUSE_S: Final = 0.1
+DISMISS_S: Final = 15.0
+"""A node that stops closes 1,000 connections a second. After this time it closes all that are left, since the
+deployment files give it 25 or 30 seconds."""
 _SMALL_BYTES: Final = 4096
 """Answers of this size pile up only as fast as requests come, and the node stops reading those."""
 _WHAT: Final = "a client's connection"
@@ -137,6 +142,7 @@ class ClientServer:
         """The last greeting and its frame: most clients get the same."""
         self.refused: Final = door.refused
         self._nursery: trio.Nursery | None = None
+        self._accepting: Final = trio.CancelScope()
 
     @property
     def connections(self) -> int:
@@ -191,11 +197,28 @@ class ClientServer:
             self._nursery = nursery
             task_status.started()
             try:
-                await self.door.run(listeners, Entrance(self._accept, _refusal, self._transfer, self._poller))
+                entrance = Entrance(self._accept, _refusal, self._transfer, self._poller)
+                with self._accepting:
+                    await self.door.run(listeners, entrance)
+                await trio.sleep_forever()
             finally:
                 self._nursery = None
                 for client in list(self._open.values()):
                     self._close(client)
+
+    async def dismiss(self) -> None:
+        """Sends a fleet of clients to other nodes, a part at a time, before the node stops. Those that are
+        left are served meanwhile, and new connections are refused.
+
+        Thousands of clients that reconnect at once wait for one another, and their leases run out meanwhile.
+        """
+        waiting = list(self._open.values())
+        with trio.move_on_after(DISMISS_S):
+            while len(waiting) > DISMISSED_AT_ONCE:
+                self._accepting.cancel()
+                await trio.sleep(DISMISS_PAUSE_S)
+                for _ in range(DISMISSED_AT_ONCE):
+                    self._close(waiting.pop())
 
     def connect(self, caller: Caller = ITSELF) -> ByteLink:
         """Opens a connection inside this process, without a network, and returns the client's end. Raises

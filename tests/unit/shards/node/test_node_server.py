@@ -583,3 +583,28 @@ async def test_a_stopped_server_refuses_a_socket_and_closes_it(serving: Serving)
     with near, pytest.raises(ConnectionRefusedError):
         rig.server.serve(far)
     assert far.fileno() == -1
+
+
+async def test_a_fleet_is_dismissed_in_parts_and_the_rest_is_served_meanwhile(
+    serving: Serving, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.shards.node.server.DISMISSED_AT_ONCE", 2)
+    async with serving() as rig:
+        clients = [await rig.greeted() for _ in range(5)]
+        await rig.server.dismiss()
+        assert rig.engine.closed == [4, 3, 2, 1]
+        for client in clients[1:]:
+            assert (await client.next())[0] == FrameKind.GOODBYE
+            assert await client.next() is None
+        with pytest.raises(OSError, match="attempts to connect"):
+            await rig.client()
+        rig.server.send(0, [encode_control(FrameKind.LEADERS, [])])
+        assert (await clients[0].next())[0] == FrameKind.LEADERS
+
+
+async def test_a_few_clients_do_not_delay_a_stop(serving: Serving) -> None:
+    async with serving() as rig:
+        await rig.greeted()
+        with trio.testing.assert_no_checkpoints():
+            await rig.server.dismiss()
+        assert rig.engine.closed == []
