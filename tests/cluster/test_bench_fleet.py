@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 
 import pytest
@@ -30,9 +31,8 @@ async def test_every_load_is_answered_through_several_clients(node: Node, worklo
     assert (load.errors, marks) == (0, ["begun", "ended"])
 
 
-@pytest.mark.parametrize("system", ["quorate", "quorate-bare"])
-async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: Node, system: str) -> None:
-    program = SYSTEMS[system](node.url).program
+async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: Node) -> None:
+    program = SYSTEMS["quorate"](node.url).program
     with trio.fail_after(GUARD_S):
         async with checks.started(program, node.url, 5, clients_each=3) as holders:
             first = await holders.check()
@@ -42,6 +42,21 @@ async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: N
             while not second.lost:  # A deleted lock stays with its holder until that learns of the deletion.
                 second = await holders.check()
     assert (len(first.seconds), first.lost, second.lost) == (5, 0, 1)
+
+
+async def test_bare_holders_count_the_locks_that_expired_while_they_were_frozen(node: Node) -> None:
+    program = SYSTEMS["quorate-bare"](node.url).program
+    with trio.fail_after(GUARD_S + checks.SESSION_SECONDS):
+        async with checks.started(program, node.url, 5, clients_each=3) as holders:
+            first = await holders.check()
+            frozen, _ = holders._processes[1]
+            frozen.send_signal(signal.SIGSTOP)
+            async with connect(node.url) as client:
+                for name in ("bench-held-3-0", "bench-held-3-1"):
+                    await client.lock(name).acquire()
+            frozen.send_signal(signal.SIGCONT)
+            second = await holders.check()
+    assert (len(first.seconds), first.lost, second.lost) == (5, 0, 2)
 
 
 @pytest.mark.parametrize("system", ["quorate", "quorate-bare"])
