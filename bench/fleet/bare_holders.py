@@ -1,7 +1,8 @@
 """Lock holders without an event loop, for fleets that would otherwise take the servers' processors.
 
 Each holder is the session of the Python client, so it renews its lease, reconnects and gives up its lock as
-that client does. One epoll and one heap of timers drive all of them. There is no TLS.
+that client does. One epoll and one heap of timers drive all of them. There is no TLS, and a
+holder keeps a lock that was deleted.
 """
 
 from __future__ import annotations

@@ -23,8 +23,8 @@ from quorate.shards.store.forks import close_in_children, keep_in_children
 
 _WHAT: Final = "accepting a connection"
 AT_ONCE: Final = 16
-"""Connections that are accepted before the node does other work. A busy node runs only 250 rounds a second,
-and must take in the clients of one that stops."""
+"""Connections that are accepted before the node does other work. A busy node starts a round only every
+``INTERVAL_MAX_S`` of ``shards/process/gathering.py``, and must take in the clients of a node that stops."""
 PAUSE_S: Final = 0.1
 """When the system cannot accept a connection, mostly for want of descriptors, the node tries again after this
 time."""

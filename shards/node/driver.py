@@ -101,7 +101,9 @@ class DirectWait:
         interval_s = self._gathering.interval_s(ended)
         left_s = interval_s - (ended - began)
         if left_s > 0:
-            time.sleep(left_s)
+            time.sleep(
+                left_s
+            )  # Blocks the event loop on purpose: the node owns it, and no input may wake it.
         return interval_s > 0
 
 

@@ -80,7 +80,7 @@ def test_planted_bugs_in_transactions_are_noticed(
     bug: str, said: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plant(monkeypatch, bug)
-    assert said in first_violation(lambda seed: judge(seed, CALM), range(1, 11), said)
+    assert first_violation(lambda seed: judge(seed, CALM), range(1, 11), saying=said)
 
 
 def test_a_primitive_that_lies_together_is_not_taken_for_another_workloads_of_its_name() -> None:

@@ -211,7 +211,7 @@ def test_a_source_leader_that_does_not_know_the_move_yet_waits(monkeypatch: pyte
     while [move["step"] for move in stage.up[old].moves.describe()] != ["activating"]:
         stage.run(1)
     stage.crash(old)
-    stage.turn(new)  # The follower can campaign only once it has applied what is committed.
+    stage.turn(new)  # The follower can start an election only once it has applied what is committed.
     while not stage.up[new].groups[A].leads:
         stage.up[new].groups[A].replica.campaign(force=True)
         stage.run(50)
