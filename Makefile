@@ -23,7 +23,7 @@
 # optimizations, or else the first that runs and is Python 3.11 or newer.
 CANDIDATES = python3.11 python3.12 python3.13 python3.14 python3
 PREFERRED_PYTHON = $(shell IFS=:; for p in $(CANDIDATES); do for folder in $$PATH; do \
-	"$$folder/$$p" -I shards/process/interpreter.py >/dev/null 2>&1 && echo "$$folder/$$p" && exit; done; done)
+	"$$folder/$$p" -I shards/runtime/process/interpreter.py >/dev/null 2>&1 && echo "$$folder/$$p" && exit; done; done)
 FIRST_PYTHON = $(shell for p in $(CANDIDATES); do \
 	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1 && echo "$$p" && break; done)
 PYTHON ?= $(or $(PREFERRED_PYTHON),$(FIRST_PYTHON))
@@ -133,7 +133,7 @@ install-dev: $(VENV)/.installed-dev
 
 $(BIN)/python:
 	@test -n "$(PYTHON)" || { echo "make: no Python 3.11 or newer among: $(CANDIDATES)" >&2; exit 1; }
-	@$(PYTHON) -I shards/process/interpreter.py || echo "make: this Python lacks optimizations or headers;" \
+	@$(PYTHON) -I shards/runtime/process/interpreter.py || echo "make: this Python lacks optimizations or headers;" \
 		"docs/get-started.md says which one is faster"
 	$(PYTHON) -m venv $(VENV)
 
@@ -181,7 +181,7 @@ install-peers-fast: $(FAST)/.installed
 install-peers-fast: private VENV := $(FAST)
 install-peers install-peers-fast:
 	$(PIP_LOCKED) -r requirements/peers.lock
-	bench/peers/install.sh $(VENV)
+	bench/load/peers/install.sh $(VENV)
 
 # For slow and failing syncs in `python -m quorate.bench.processes`. Needs gcc, pkg-config and libfuse3-dev.
 install-faults: install-dev

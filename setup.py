@@ -48,11 +48,11 @@ INTERPRETED = {
     "quorate/router/client/together.py": "its class derives from an interpreted one",
     "quorate/router/languages": "msgspec reads its annotations, and only `make generated` runs the rest",
     "quorate/router/tls/__init__.py": "its errors derive from OSError",
-    "quorate/shards/api": "its time goes into protobuf and the handles",
-    "quorate/shards/database/steps.py": "msgspec reads its annotations",
-    "quorate/shards/node/blocking_embedding.py": "its class derives from an interpreted one",
-    "quorate/shards/process/interpreter.py": "a command runs it once",
-    "quorate/shards/store/cursors.py": "weak references to its objects are needed",
+    "quorate/shards/frontends/api": "its time goes into protobuf and the handles",
+    "quorate/shards/storage/database/steps.py": "msgspec reads its annotations",
+    "quorate/shards/node/embedded/blocking_embedding.py": "its class derives from an interpreted one",
+    "quorate/shards/runtime/process/interpreter.py": "a command runs it once",
+    "quorate/shards/storage/store/cursors.py": "weak references to its objects are needed",
 }
 """Synchronous modules that are not compiled, or folders of them, and why."""
 GROUP = "quorate"

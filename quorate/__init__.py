@@ -47,8 +47,8 @@ _ELSEWHERE: Final = {
     "quorate.router.tls.certificates": ("Tls",),
     "quorate.router.client.client": ("Client", "Session", "connect"),
     "quorate.router.client.together": ("Together",),
-    "quorate.shards.process.config": ("DirectoryInUse", "NodeFailed", "StartError"),
-    "quorate.shards.node.embedding": ("embedded",),
+    "quorate.shards.runtime.process.config": ("DirectoryInUse", "NodeFailed", "StartError"),
+    "quorate.shards.node.embedded.embedding": ("embedded",),
 }
 _WHERE: Final = {
     **{name: module for module, names in _ELSEWHERE.items() for name in names},

@@ -1,40 +1,56 @@
 """Keeps the former paths of modules working: programs import them, and pickles name them.
 
-A former path gives the very module that has today's path. When you move a module, add a line to the table.
+A former path of a module gives the very module that has today's path. A former path of a package gives an
+empty package, whose modules are found here in turn.
+
+Add a line only when you move a public module. Internal modules get no alias.
 """
 
 from __future__ import annotations
 
 import sys
+from functools import partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import CodeType, ModuleType
+from importlib.util import find_spec as find_today
+from types import ModuleType
 from typing import Any, Final, cast
 
 
 class _Alias:
     """The loader of a former path."""
 
-    def __init__(self, today: str) -> None:
+    def __init__(self, today: ModuleSpec) -> None:
         self._today: Final = today
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Python makes a placeholder."""
 
     def exec_module(self, module: ModuleType) -> None:
-        today = sys.modules[module.__name__] = import_module(self._today)
+        today = import_module(self._today.name)
+        if hasattr(today, "__path__"):
+            # With today's __path__, Python would load the package's modules again, under former names.
+            vars(module)["__getattr__"] = partial(getattr, today)
+            return
+        sys.modules[module.__name__] = today
         # Other threads that wait for this import already have the placeholder.
         vars(module).update({name: one for name, one in vars(today).items() if name != "__spec__"})
 
-    def get_code(self, name: str) -> CodeType:
+    def get_code(self, name: str) -> Any:
         """For ``python -m``."""
-        return compile(f"import runpy; runpy.run_module({self._today!r}, run_name='__main__')", name, "exec")
+        return cast(Any, self._today.loader).get_code(self._today.name)
 
 
 def find_spec(name: str) -> ModuleSpec | None:
     """How to import a former path; None if the name is none."""
-    today = MOVED.get(name.removeprefix("quorate."))
-    return None if today is None else ModuleSpec(name, cast(Any, _Alias(f"quorate.{today}")))
+    path = name.removeprefix("quorate.")
+    inside = (new + path[len(old) :] for old, new in PACKAGES.items() if f"{path}.".startswith(f"{old}."))
+    moved = MOVED.get(path) or next(inside, None)
+    today = None if moved is None else find_today(f"quorate.{moved}")
+    if today is None:
+        return None
+    is_package = today.submodule_search_locations is not None
+    return ModuleSpec(name, cast(Any, _Alias(today)), origin=today.origin, is_package=is_package)
 
 
 def register_loaded(finished: str) -> None:
@@ -50,6 +66,31 @@ def register_loaded(finished: str) -> None:
             sys.modules[before] = vars(sys.modules[package])[name] = module
 
 
+PACKAGES: Final = {
+    "bench.budget": "bench.load.budget",
+    "bench.cancellations": "bench.verify.cancellations",
+    "bench.catchup": "bench.load.catchup",
+    "bench.checker": "bench.verify.checker",
+    "bench.etcd_api": "bench.verify.etcd_api",
+    "bench.fleet": "bench.load.fleet",
+    "bench.growth": "bench.load.growth",
+    "bench.holding": "bench.verify.holding",
+    "bench.large": "bench.load.large",
+    "bench.micro": "bench.load.micro",
+    "bench.names": "bench.load.names",
+    "bench.peers": "bench.load.peers",
+    "bench.postgres": "bench.verify.postgres",
+    "bench.pressure": "bench.load.pressure",
+    "bench.processes": "bench.verify.processes",
+    "bench.runs": "bench.load.runs",
+    "bench.scale": "bench.load.scale",
+    "bench.streams": "bench.verify.streams",
+    "bench.tasks": "bench.load.tasks",
+    "bench.workloads": "bench.verify.workloads",
+    "shards.etcd": "shards.frontends.etcd",
+    "shards.process": "shards.runtime.process",
+}
+"""The programs and modules of ``bench`` that the manual names, and the parents of paths in ``MOVED``."""
 MOVED: Final = {
     "ops.app": "ops.cli.app",
     "ops.arguments": "ops.cli.arguments",
@@ -273,56 +314,58 @@ MOVED: Final = {
     "router.tlssession": "router.tls.tlssession",
     "router.watchframes": "router.wire.watchframes",
     "router.x509": "router.tls.x509",
-    "shards.etcd.alarms": "shards.etcd.services.alarms",
-    "shards.etcd.answers": "shards.etcd.wire.answers",
-    "shards.etcd.backlog": "shards.etcd.watching.backlog",
-    "shards.etcd.calls": "shards.serving.calls",
-    "shards.etcd.candidates": "shards.etcd.services.candidates",
-    "shards.etcd.changes": "shards.etcd.watching.changes",
-    "shards.etcd.cluster": "shards.etcd.services.cluster",
-    "shards.etcd.compaction": "shards.etcd.services.compaction",
-    "shards.etcd.cursors": "shards.etcd.watching.cursors",
-    "shards.etcd.feed": "shards.etcd.watching.feed",
-    "shards.etcd.grpc_exchange": "shards.serving.grpc_exchange",
-    "shards.etcd.json_calls": "shards.etcd.serving.json_calls",
-    "shards.etcd.json_messages": "shards.etcd.wire.json_messages",
-    "shards.etcd.json_writer": "shards.etcd.wire.json_writer",
-    "shards.etcd.keys": "shards.etcd.services.keys",
-    "shards.etcd.lanes": "shards.serving.lanes",
-    "shards.etcd.leases": "shards.etcd.services.leases",
-    "shards.etcd.link": "shards.serving.link",
-    "shards.etcd.locks": "shards.etcd.services.locks",
-    "shards.etcd.messages": "shards.etcd.wire.messages",
-    "shards.etcd.methods": "shards.serving.methods",
-    "shards.etcd.plain_http": "shards.serving.plain_http",
-    "shards.etcd.plain_requests": "shards.etcd.serving.plain_requests",
-    "shards.etcd.port": "shards.serving.port",
-    "shards.etcd.probes": "shards.etcd.services.probes",
-    "shards.etcd.refusals": "shards.etcd.wire.refusals",
-    "shards.etcd.renewals": "shards.etcd.services.renewals",
-    "shards.etcd.rights": "shards.etcd.logins",
-    "shards.etcd.serving.grpc_exchange": "shards.serving.grpc_exchange",
-    "shards.etcd.serving.lanes": "shards.serving.lanes",
-    "shards.etcd.serving.link": "shards.serving.link",
-    "shards.etcd.serving.plain_http": "shards.serving.plain_http",
-    "shards.etcd.serving.port": "shards.serving.port",
-    "shards.etcd.serving.websocket": "shards.serving.websocket",
-    "shards.etcd.slices": "shards.etcd.watching.slices",
-    "shards.etcd.snapshots": "shards.etcd.services.snapshots",
-    "shards.etcd.source": "shards.etcd.watching.source",
-    "shards.etcd.spans": "shards.etcd.watching.spans",
-    "shards.etcd.translation": "shards.etcd.wire.translation",
-    "shards.etcd.unserved": "shards.etcd.services.unserved",
-    "shards.etcd.varints": "shards.etcd.wire.varints",
-    "shards.etcd.watches": "shards.etcd.watching.watches",
-    "shards.etcd.websocket": "shards.serving.websocket",
-    "shards.etcd.weights": "shards.etcd.wire.weights",
-    "shards.node.cluster_news": "shards.gate.cluster_news",
-    "shards.node.config": "shards.process.config",
-    "shards.process.accepting": "shards.gate.accepting",
-    "shards.process.authenticator": "shards.gate.authenticator",
-    "shards.process.connection_limits": "shards.gate.connection_limits",
-    "shards.process.on_behalf": "shards.gate.on_behalf",
-    "shards.process.refused_clients": "shards.gate.refused_clients",
+    "shards.etcd.alarms": "shards.frontends.etcd.services.alarms",
+    "shards.etcd.answers": "shards.frontends.etcd.wire.answers",
+    "shards.etcd.backlog": "shards.frontends.etcd.watching.backlog",
+    "shards.etcd.calls": "shards.frontends.grpc.calls",
+    "shards.etcd.candidates": "shards.frontends.etcd.services.candidates",
+    "shards.etcd.changes": "shards.frontends.etcd.watching.changes",
+    "shards.etcd.cluster": "shards.frontends.etcd.services.cluster",
+    "shards.etcd.compaction": "shards.frontends.etcd.services.compaction",
+    "shards.etcd.cursors": "shards.frontends.etcd.watching.cursors",
+    "shards.etcd.feed": "shards.frontends.etcd.watching.feed",
+    "shards.etcd.grpc_exchange": "shards.frontends.grpc.grpc_exchange",
+    "shards.etcd.json_calls": "shards.frontends.etcd.serving.json_calls",
+    "shards.etcd.json_messages": "shards.frontends.etcd.wire.json_messages",
+    "shards.etcd.json_writer": "shards.frontends.etcd.wire.json_writer",
+    "shards.etcd.keys": "shards.frontends.etcd.services.keys",
+    "shards.etcd.lanes": "shards.frontends.grpc.call_limits",
+    "shards.etcd.leases": "shards.frontends.etcd.services.leases",
+    "shards.etcd.link": "shards.frontends.grpc.link",
+    "shards.etcd.locks": "shards.frontends.etcd.services.locks",
+    "shards.etcd.messages": "shards.frontends.etcd.wire.messages",
+    "shards.etcd.methods": "shards.frontends.grpc.methods",
+    "shards.etcd.plain_http": "shards.frontends.grpc.plain_http",
+    "shards.etcd.plain_requests": "shards.frontends.etcd.serving.plain_requests",
+    "shards.etcd.port": "shards.frontends.grpc.port",
+    "shards.etcd.probes": "shards.frontends.etcd.services.probes",
+    "shards.etcd.refusals": "shards.frontends.etcd.wire.refusals",
+    "shards.etcd.renewals": "shards.frontends.etcd.services.renewals",
+    "shards.etcd.rights": "shards.frontends.etcd.logins",
+    "shards.etcd.serving.grpc_exchange": "shards.frontends.grpc.grpc_exchange",
+    "shards.etcd.serving.lanes": "shards.frontends.grpc.call_limits",
+    "shards.etcd.serving.link": "shards.frontends.grpc.link",
+    "shards.etcd.serving.plain_http": "shards.frontends.grpc.plain_http",
+    "shards.etcd.serving.port": "shards.frontends.grpc.port",
+    "shards.etcd.serving.websocket": "shards.frontends.grpc.websocket",
+    "shards.etcd.slices": "shards.frontends.etcd.watching.slices",
+    "shards.etcd.snapshots": "shards.frontends.etcd.services.snapshots",
+    "shards.etcd.source": "shards.frontends.etcd.watching.source",
+    "shards.etcd.spans": "shards.frontends.etcd.watching.spans",
+    "shards.etcd.translation": "shards.frontends.etcd.wire.translation",
+    "shards.etcd.unserved": "shards.frontends.etcd.services.unserved",
+    "shards.etcd.varints": "shards.frontends.etcd.wire.varints",
+    "shards.etcd.watches": "shards.frontends.etcd.watching.watches",
+    "shards.etcd.websocket": "shards.frontends.grpc.websocket",
+    "shards.etcd.weights": "shards.frontends.etcd.wire.weights",
+    "shards.node.cluster_news": "shards.frontends.gate.cluster_news",
+    "shards.node.config": "shards.runtime.process.config",
+    "shards.node.embedding": "shards.node.embedded.embedding",
+    "shards.process.accepting": "shards.frontends.gate.accepting",
+    "shards.process.authenticator": "shards.frontends.gate.authenticator",
+    "shards.process.config": "shards.runtime.process.config",
+    "shards.process.connection_limits": "shards.frontends.gate.connection_limits",
+    "shards.process.on_behalf": "shards.frontends.gate.on_behalf",
+    "shards.process.refused_clients": "shards.frontends.gate.refused_clients",
 }
 _PATHS: Final = [(f"quorate.{before}", f"quorate.{today}") for before, today in MOVED.items()]

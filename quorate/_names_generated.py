@@ -138,7 +138,7 @@ from quorate.router.client.client import Session as Session
 from quorate.router.client.client import connect as connect
 from quorate.router.client.together import Together as Together
 from quorate.router.tls.certificates import Tls as Tls
-from quorate.shards.node.embedding import embedded as embedded
-from quorate.shards.process.config import DirectoryInUse as DirectoryInUse
-from quorate.shards.process.config import NodeFailed as NodeFailed
-from quorate.shards.process.config import StartError as StartError
+from quorate.shards.node.embedded.embedding import embedded as embedded
+from quorate.shards.runtime.process.config import DirectoryInUse as DirectoryInUse
+from quorate.shards.runtime.process.config import NodeFailed as NodeFailed
+from quorate.shards.runtime.process.config import StartError as StartError

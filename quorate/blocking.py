@@ -19,11 +19,11 @@ from quorate.router.blocking.handles_generated import *  # noqa: F403
 
 if TYPE_CHECKING:
     from quorate.ops.nodes.blocking_replica import Replica as Replica
-    from quorate.shards.node.blocking_embedding import embedded as embedded
+    from quorate.shards.node.embedded.blocking_embedding import embedded as embedded
 
 _NODES: Final = {
     "Replica": "quorate.ops.nodes.blocking_replica",
-    "embedded": "quorate.shards.node.blocking_embedding",
+    "embedded": "quorate.shards.node.embedded.blocking_embedding",
 }
 """Names that are imported when they are first used, so that a client does not load the node."""
 

@@ -128,3 +128,14 @@ def numeric_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
     except (OSError, ValueError):
         return None
     return address.ipv4_mapped or address
+
+
+def counted_host(host: str) -> str:
+    """The name under which connections from ``host`` are counted. A host usually has a whole /64
+    network of IPv6 addresses, so these count as one."""
+    if ":" not in host:
+        return host
+    address = numeric_address(host.partition("%")[0])
+    if not isinstance(address, ipaddress.IPv6Address):
+        return host if address is None else str(address)
+    return str(ipaddress.IPv6Network((address, 64), strict=False))

@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 from trio._core import _run
 
-from quorate.shards.process.config import SALT_VARIABLE
+from quorate.shards.runtime.process.config import SALT_VARIABLE
 from tests.compiled import IS_COMPILED
 from tests.helpers.chance import SEED, TIMES
 

@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from quorate.primitives.wire.ids import GROUP_SLOT
-from quorate.shards.store.small_file import sync_directory
+from quorate.shards.storage.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"
 VERSION: Final = 1
@@ -61,7 +61,8 @@ class Kind:
     ABOUT: Final = 1
     """What the backup is of, in JSON."""
     GROUP: Final = 2
-    """The group's number, u32, and the first row of its transfer; see ``shards/snapshots/backups.py``."""
+    """The group's number, u32, and the first row of its transfer; see
+    ``shards/engine/snapshots/backups.py``."""
     ROWS: Final = 3
     """Rows of the group, encoded as in the transfer."""
     SHARED_ROWS: Final = 4

@@ -19,10 +19,15 @@ from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
-from quorate.shards.database.cache import CacheDirectory
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.follower import Follower
-from quorate.shards.database.journal import (
+from quorate.shards.node.offline.recovering import NUMBERS_SKIPPED, Survivor
+from quorate.shards.node.offline.restoring import Restored, Wishes
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.system.orderings import RAFT
+from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
+from quorate.shards.storage.database.cache import CacheDirectory
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.follower import Follower
+from quorate.shards.storage.database.journal import (
     UNFINISHED,
     Incompatible,
     JournalError,
@@ -32,17 +37,12 @@ from quorate.shards.database.journal import (
     finish,
     objection,
 )
-from quorate.shards.database.postgres import PostgresJournal
-from quorate.shards.database.replacing import replace, seize
-from quorate.shards.database.shipping import Cache
-from quorate.shards.database.steps import NODE_NAME, Identity
-from quorate.shards.offline.recovering import NUMBERS_SKIPPED, Survivor
-from quorate.shards.offline.restoring import Restored, Wishes
-from quorate.shards.peers.membership import decode_admission, encode_admission
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.store.directory import DirectoryRefused
-from quorate.shards.store.rocks import RocksStore, StoreSettings
-from quorate.shards.system.orderings import RAFT
+from quorate.shards.storage.database.postgres import PostgresJournal
+from quorate.shards.storage.database.replacing import replace, seize
+from quorate.shards.storage.database.shipping import Cache
+from quorate.shards.storage.database.steps import NODE_NAME, Identity
+from quorate.shards.storage.store.directory import DirectoryRefused
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
@@ -53,7 +53,7 @@ _NUMBERS_A_MS: Final = 1 << 14
 
 
 class _Workplace:
-    """A journal, and a temporary cache. See :class:`quorate.shards.database.follower.Caches`."""
+    """A journal, and a temporary cache. See :class:`quorate.shards.storage.database.follower.Caches`."""
 
     def __init__(self, journal: PostgresJournal, cache: CacheDirectory) -> None:
         self.journal: Final = journal

@@ -23,14 +23,14 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.lineage import successor_id
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.offline.recovering import sole_admission
-from quorate.shards.offline.restoring import Restored, Restoring, Wishes, slots_missing
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.snapshots.backups import decode_state_end, decode_state_head
-from quorate.shards.snapshots.wire import SNAPSHOT_VERSION, Part, decode_rows
-from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, check_no_further_stores
-from quorate.shards.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.store.rocks import RocksStore
+from quorate.shards.engine.snapshots.backups import decode_state_end, decode_state_head
+from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, Part, decode_rows
+from quorate.shards.node.offline.recovering import sole_admission
+from quorate.shards.node.offline.restoring import Restored, Restoring, Wishes, slots_missing
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_further_stores
+from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.rocks import RocksStore
 
 _PAUSE_S: Final = 0.01
 _GROUP_BYTES: Final = 4

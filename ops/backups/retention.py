@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.ops.backups.archive import CHUNKS, MAGIC, BackupDamaged, BackupReader
 from quorate.ops.cli.exits import notice
-from quorate.shards.store.small_file import sync_directory
+from quorate.shards.storage.store.small_file import sync_directory
 
 SUFFIX: Final = ".backup"
 PART_SUFFIX: Final = ".part"

@@ -22,10 +22,10 @@ from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import NOT_FOUND, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
-from quorate.shards.offline.restoring import slots_missing
-from quorate.shards.snapshots.backups import StateHead, decode_state_end, decode_state_head
-from quorate.shards.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.store.small_file import sync_directory
+from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
+from quorate.shards.node.offline.restoring import slots_missing
+from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.small_file import sync_directory
 
 CHUNK_BYTES: Final = 512 << 10
 """The usual size of a chunk of rows."""

@@ -22,10 +22,10 @@ import trio
 from quorate.ops.backups.plan import Plan
 from quorate.primitives.errors import Code
 from quorate.router.tls.certificates import Tls
-from quorate.shards.process.logs import log
-from quorate.shards.store.small_file import sync_directory
-from quorate.shards.system.records import setting_record
-from quorate.shards.system.state import Setting
+from quorate.shards.logs import log
+from quorate.shards.replica.system.records import setting_record
+from quorate.shards.replica.system.state import Setting
+from quorate.shards.storage.store.small_file import sync_directory
 
 LOOK_S: Final = 5.0
 """How often a node looks whether a backup is due."""

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.sessions import merged, registrations
+from quorate.shards.frontends.monitoring.sessions import merged, registrations
 
 _LISTED: Final = {
     "user": ("access", "users", "name"),

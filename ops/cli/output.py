@@ -118,7 +118,7 @@ def write_one(format: Format, answer: Answer) -> None:
 def check_writable(file: Path, what: str = "the page") -> None:
     """Raises Failure if ``file`` cannot be written. A command calls it before long work; an existing file
     stays as it is."""
-    from quorate.bench.runs.results import try_to_write  # which other commands need not load
+    from quorate.bench.load.runs.results import try_to_write  # which other commands need not load
 
     try:
         try_to_write(file)

@@ -13,7 +13,7 @@ from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
-from quorate.shards.system.computers import computer_of
+from quorate.shards.replica.system.hosts import computer_of
 
 ANSWER_S: Final = 15.0
 """For a node to answer."""

@@ -22,7 +22,7 @@ from quorate.ops.kubernetes.outcomes import Condition, Outcome, status_of
 from quorate.ops.kubernetes.primitives import Primitives
 from quorate.ops.kubernetes.watching import Key, Watched, key_of
 from quorate.router.tls.certificates import Tls
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 Look = Callable[[Object], Awaitable[Outcome]]
 RETRY_S: Final = 1.0

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 VERSION: Final = "coordination.k8s.io/v1"
 LEASE_S: Final = 15

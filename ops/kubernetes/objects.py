@@ -12,8 +12,8 @@ from typing import Final
 
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Object, path_of
-from quorate.ops.nodes.computer import PROCESSES_MAX
 from quorate.ops.nodes.database import SCHEMA, VARIABLE
+from quorate.ops.nodes.host_processes import PROCESSES_MAX
 
 GROUP: Final = "quorate.internal"
 VERSION: Final = f"{GROUP}/v1alpha1"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from quorate.shards.system.computers import computer_of
+from quorate.shards.replica.system.hosts import computer_of
 
 
 class Seen(NamedTuple):

@@ -18,14 +18,14 @@ from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.volume import IF_NOT_NEEDED, Volume, read_volume
-from quorate.ops.nodes.computer import Plan
 from quorate.ops.nodes.config import Options, merge, parse_address
 from quorate.ops.nodes.health_port import answering
+from quorate.ops.nodes.host_processes import Plan
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
-from quorate.shards.process.logs import log
-from quorate.shards.store.aside import delete_store
-from quorate.shards.store.directory import further_with_data, may_be_last_copy
+from quorate.shards.logs import log
+from quorate.shards.storage.store.directory import further_with_data, may_be_last_copy
+from quorate.shards.storage.store.set_aside import delete_store
 
 PAUSE_S: Final = 2.0
 FOUNDED: Final = "founded"

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import Failure
-from quorate.shards.store.small_file import SmallFileDamaged, read_small_file
+from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file
 
 IF_NOT_NEEDED: Final = (
     "if `quorate status` in another pod shows a leader for every group, delete this pod's claim and the pod, "

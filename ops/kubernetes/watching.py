@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 PAUSE_S: Final = 1.0
 PAUSE_MAX_S: Final = 30.0

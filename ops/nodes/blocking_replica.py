@@ -22,8 +22,8 @@ from quorate.router.client.client import attach
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.links.link import ByteLink, SocketLink
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.node.node_thread import NodeThread
-from quorate.shards.process.config import credentials_of
+from quorate.shards.node.embedded.node_thread import NodeThread
+from quorate.shards.runtime.process.config import credentials_of
 
 
 class Replica:

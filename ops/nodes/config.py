@@ -26,12 +26,12 @@ from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.addresses import ANY_IPV6, numeric_address
 from quorate.router.tls.certificates import Tls
-from quorate.shards.peers.founding import NODES_MAX
-from quorate.shards.peers.membership import LABELS_MAX
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.process.config import DatabaseConfig, EtcdSettings, TlsVersion
-from quorate.shards.process.logs import log
-from quorate.shards.system.timing import Timing
+from quorate.shards.logs import log
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.system.timing import Timing
+from quorate.shards.runtime.peers.bootstrap import NODES_MAX
+from quorate.shards.runtime.peers.membership import LABELS_MAX
+from quorate.shards.runtime.process.config import DatabaseConfig, EtcdSettings, TlsVersion
 
 Leaders = Literal["spread", "together"]
 """Whether each node leads a share of the groups, or one node leads them all."""

@@ -27,7 +27,7 @@ def check_url(url: str) -> str:
     if not url.strip():
         raise Failure("--database is empty: expected a URL such as postgresql://db/app")
     try:
-        from quorate.shards.database.url import BadUrl, parse_url  # only now is the driver needed
+        from quorate.shards.storage.database.url import BadUrl, parse_url  # only now is the driver needed
     except ImportError as error:
         if "psycopg" not in f"{error.name} {error}" and "pq wrapper" not in str(error):
             raise

@@ -16,9 +16,9 @@ from typing import Final
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.signals import not_ignored
 from quorate.ops.nodes.database_fitness import SETTINGS, Commits, Database, Receiver
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import JournalError, Record, Refused, finish
-from quorate.shards.database.postgres import PostgresJournal, is_published
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import JournalError, Record, Refused, finish
+from quorate.shards.storage.database.postgres import PostgresJournal, is_published
 
 PREFIX: Final = "quorate_check_"
 """Of the scratch schema's name."""

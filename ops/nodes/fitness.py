@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final, Literal, NamedTuple
 
-from quorate.shards.process import interpreter
+from quorate.shards.runtime.process import interpreter
 
 Verdict = Literal["fit", "weak", "unfit"]
 

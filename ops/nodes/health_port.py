@@ -24,8 +24,8 @@ async def answering(
     if address is None:
         yield
         return
-    from quorate.shards.monitoring.health import Check  # Without the port, none of this is loaded.
-    from quorate.shards.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.monitoring.health import Check  # Without the port, none of this is loaded.
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     def conditions() -> list[Check]:
         found = [Check(name, problem) for name, problem in problems().items()]

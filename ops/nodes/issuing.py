@@ -21,7 +21,7 @@ from quorate.ops.nodes.hosts import host_of
 from quorate.router.addresses import numeric_address
 from quorate.router.tls.pem import certificates_in
 from quorate.router.tls.revoked import read_revoked, without_list
-from quorate.shards.store.small_file import sync_directory
+from quorate.shards.storage.store.small_file import sync_directory
 
 CA: Final = "ca"
 """The name of the CA's files."""

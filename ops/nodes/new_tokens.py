@@ -7,7 +7,7 @@ import time
 from typing import Final
 
 from quorate.router.tokens import HEAD, fingerprint_of, split_token
-from quorate.shards.system.access import Token
+from quorate.shards.replica.system.access import Token
 
 _LETTERS: Final = "abcdefghijkmnpqrstuvwxyz23456789"
 """32 letters and digits that look different from each other."""

@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 STATUS_S: Final = 5.0
 """Time between two looks at the node's state while it serves."""

@@ -19,8 +19,8 @@ from quorate.primitives.handles.blocks import for_any_task
 from quorate.primitives.public import publish
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
-from quorate.shards.node.embedding import LocalNode, local_client, local_node
-from quorate.shards.process.config import NodeConfig, TlsVersion
+from quorate.shards.node.embedded.embedding import LocalNode, local_client, local_node
+from quorate.shards.runtime.process.config import NodeConfig, TlsVersion
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

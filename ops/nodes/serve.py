@@ -19,13 +19,13 @@ from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.supervisor import BEAT_S
 from quorate.router.lines import write_line
-from quorate.shards.monitoring.health import machines_lack
-from quorate.shards.monitoring.measured import OnDatabase
+from quorate.shards.frontends.monitoring.health import machines_lack
+from quorate.shards.frontends.monitoring.measured import OnDatabase
+from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, run_node
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
-from quorate.shards.process.faults import keep_running
-from quorate.shards.process.logs import log
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
+from quorate.shards.runtime.process.faults import keep_running
 
 ROLE_S: Final = 0.1
 """How often a process on a database checks whether its role has changed."""

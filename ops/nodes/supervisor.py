@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 PAUSE_S: Final = 2.0
 """Time from the end of a process to its restart."""

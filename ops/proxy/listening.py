@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.ops.cli.exits import Failure, UsageError
 from quorate.router.addresses import numeric_address, split_address
-from quorate.shards.process.config import address_text
+from quorate.shards.runtime.process.config import address_text
 
 UNIX: Final = "unix:"
 

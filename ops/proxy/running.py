@@ -20,16 +20,16 @@ from quorate.ops.cli.signals import end_of_input, received
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
-from quorate.shards.access.audit import Caller
-from quorate.shards.access.standing import Cause, Denial
-from quorate.shards.api.dialect import API
-from quorate.shards.api.service import Login, Service
-from quorate.shards.gate.connection_limits import ClientLimits
-from quorate.shards.gate.door import Door
-from quorate.shards.gate.gate import Gate
-from quorate.shards.process.logs import log
-from quorate.shards.process.tuning import raise_descriptor_limit
-from quorate.shards.serving.port import Port
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Cause, Denial
+from quorate.shards.frontends.api.dialect import API
+from quorate.shards.frontends.api.service import Login, Service
+from quorate.shards.frontends.gate.connection_limits import ClientLimits
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.grpc.port import Port
+from quorate.shards.logs import log
+from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 
 CONNECTIONS_MAX: Final = 2000
 NO_SECRET: Final = Denial(

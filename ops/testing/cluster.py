@@ -21,7 +21,7 @@ import anyio.to_thread
 from quorate.ops.testing.processes import NodeProcess, launcher
 from quorate.ops.testing.requests import Delete, Flags
 from quorate.primitives.public import publish
-from quorate.shards.process.config import StartError
+from quorate.shards.runtime.process.config import StartError
 
 if TYPE_CHECKING:
     from quorate.router.blocking import handles_generated as blocking

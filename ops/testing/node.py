@@ -26,7 +26,7 @@ from quorate.ops.testing.requests import Start
 from quorate.ops.testing.severing import SeverableNetwork
 from quorate.shards.node.node import run_node
 from quorate.shards.node.platform import SystemPlatform
-from quorate.shards.process.config import SALT_VARIABLE, NodeConfig, NodeFailed, StartError
+from quorate.shards.runtime.process.config import SALT_VARIABLE, NodeConfig, NodeFailed, StartError
 
 
 class SeverablePlatform:

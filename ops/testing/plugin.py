@@ -41,7 +41,7 @@ def quorate_cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def quorate_namespace(request: pytest.FixtureRequest) -> str:
     """A namespace of the test's own."""
-    from quorate.shards.process.config import SALT_VARIABLE
+    from quorate.shards.runtime.process.config import SALT_VARIABLE
 
     test = request.node
     name = re.sub(r"[^\w.-]+", "-", test.name, flags=re.ASCII)[:_NAME_LENGTH]

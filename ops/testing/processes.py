@@ -20,8 +20,8 @@ import msgspec
 
 from quorate.ops.cli.signals import describe_exit
 from quorate.ops.testing.requests import Flags, Request, Signal, Start, Wait
-from quorate.shards.process.config import SALT_VARIABLE, StartError
-from quorate.shards.store.forks import close_in_children, keep_in_children
+from quorate.shards.runtime.process.config import SALT_VARIABLE, StartError
+from quorate.shards.storage.store.forks import close_in_children, keep_in_children
 
 _LOG_LINES: Final = 20
 """Lines of a node's log in an error."""

@@ -5,8 +5,8 @@ partition of a pinned primitive is created by the same command. Those of a parti
 their own groups when they are first used.
 
 A pinned primitive is deleted with its name, in one command. A partitioned one is marked as ``deleting`` until
-the group of each partition has logged the deletion (see ``shards/jobs/deletions.py``). Then the name is free,
-and the deferred replies are sent. A command that creates the name meanwhile waits for that, too.
+the group of each partition has logged the deletion (see ``shards/engine/jobs/deletions.py``). Then the name
+is free, and the deferred replies are sent. A command that creates the name meanwhile waits for that, too.
 
 A pinned primitive in which something is held is marked, too, while it drains (see ``draining.py``). Its
 holders may have to look its name up to release it, so a command that would accept it as it is gets its id. If

@@ -60,7 +60,7 @@ class _Create(Operation):
             text = f"partitions is {shown(partitions)}; expected 0 for a name that lies together with others"
             raise Refused(Code.BAD_REQUEST, text)
         if not body or described.has_class:
-            return  # Leaders check that all nodes have the class; see ``shards/group/admission.py``.
+            return  # Leaders check that all nodes have the class; see ``shards/replica/group/admission.py``.
         if not described.has_capacity:
             raise Refused(Code.BAD_REQUEST, f"the configuration is {shown(body)}; expected none for {noun}")
         if len(body) != U64.size or not 0 < int.from_bytes(body, "big") <= INT_MAX:

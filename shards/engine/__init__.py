@@ -8,8 +8,17 @@
 - ``replicas.py``: opens, creates and removes this node's replicas
 - ``registration.py``: tells group 0 what this node is
 - ``presence.py``: which peers are there
-- ``resting.py``, ``ticks.py``: groups that have nothing to do, and a node that sleeps
-- ``elections.py``, ``greetings.py``, ``turns.py``: many groups that need a leader at once, or greet a node
+- ``quiescence.py``, ``ticks.py``: groups that have nothing to do, and a node that sleeps
+- ``elections.py``, ``greetings.py``, ``throttle.py``: many groups that need a leader at once, or greet a node
 - ``flushes.py``: writes the state of groups to the store
 - ``caches.py``: keeps the caches of all groups within one limit
+
+The round calls the parts in these folders. Each imports only those above it, and none imports the engine:
+
+- ``snapshots/``: sends a replica's state to another node
+- ``access/``: checks what clients may do
+- ``watches/``: streams events to clients
+- ``balancing/``: plans where replicas, leaderships and slots belong
+- ``jobs/``: the background work of leaders
+- ``admin/``: serves operators' requests
 """

@@ -6,28 +6,28 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.balancing.balancer import Balancer
-from quorate.shards.group.groups import Groups
-from quorate.shards.jobs.deletions import Deletions
-from quorate.shards.jobs.leader_balancer import LeaderBalancer
-from quorate.shards.jobs.level_checks import LevelChecks
-from quorate.shards.jobs.lookups import PartitionLookups
-from quorate.shards.jobs.machine_digests import Comparisons
-from quorate.shards.jobs.member_changes import MemberChanges
-from quorate.shards.jobs.moves import Moves
-from quorate.shards.jobs.replica_comparisons import ReplicaComparisons
-from quorate.shards.jobs.state_hashes import StateHashes
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.ports.requests import NodePart, Origin, SendRequest
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.surroundings import Disk
-from quorate.shards.snapshots.snapshots import Snapshots
-from quorate.shards.system.known_cluster import KnownCluster
+from quorate.shards.engine.balancing.balancer import Balancer
+from quorate.shards.engine.jobs.deletions import Deletions
+from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
+from quorate.shards.engine.jobs.level_checks import LevelChecks
+from quorate.shards.engine.jobs.lookups import PartitionLookups
+from quorate.shards.engine.jobs.machine_digests import Comparisons
+from quorate.shards.engine.jobs.member_changes import MemberChanges
+from quorate.shards.engine.jobs.moves import Moves
+from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
+from quorate.shards.engine.jobs.state_hashes import StateHashes
+from quorate.shards.engine.snapshots.snapshots import Snapshots
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Disk
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
 
 
 class Jobs:
-    """What leaders do in the background. The jobs themselves are in ``shards/jobs``."""
+    """What leaders do in the background. The jobs themselves are in ``shards/engine/jobs``."""
 
     def __init__(
         self, node: NodeId, boot_id: bytes, settings: EngineSettings, known: KnownCluster, here: Groups,

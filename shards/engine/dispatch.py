@@ -23,21 +23,24 @@ from quorate.router.wire.frames import (
     malformed,
 )
 from quorate.router.wire.watchframes import decode_watch
-from quorate.shards.access.audit import Audit, Outcome
-from quorate.shards.access.control import AccessControl
-from quorate.shards.access.guard import Guard
-from quorate.shards.access.subjects import Waiting
-from quorate.shards.admin.status import encode_status
+from quorate.shards.engine.access.audit import Audit, Outcome
+from quorate.shards.engine.access.control import AccessControl
+from quorate.shards.engine.access.guard import Guard
+from quorate.shards.engine.access.subjects import Waiting
+from quorate.shards.engine.admin.status import encode_status
 from quorate.shards.engine.keepalives import WaitingKeepalives
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
-from quorate.shards.group.linearizable_reads import LeaseCheck
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.messages.request_faults import contain
-from quorate.shards.messages.wire import (
+from quorate.shards.engine.watches.group_watches import ended_frame
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.linearizable_reads import LeaseCheck
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.request_faults import contain
+from quorate.shards.replica.messages.wire import (
     SectionKind,
     decode_answer_section,
     decode_forward_section,
@@ -47,12 +50,9 @@ from quorate.shards.messages.wire import (
     decode_withdrawn_section,
     section,
 )
-from quorate.shards.ports.effects import Priority
-from quorate.shards.ports.requests import Origin
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.timing import USUAL, timing_of
-from quorate.shards.telemetry.traces import decode_contexts
-from quorate.shards.watches.group_watches import ended_frame
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.timing import USUAL, timing_of
+from quorate.shards.replica.telemetry.traces import decode_contexts
 
 _FROM_CLIENTS: Final = frozenset((Kind.COMMAND, Kind.BATCH, Kind.REGISTER, Kind.END_SESSION, Kind.QUERY))
 _OF_WATCHES: Final = frozenset((FrameKind.WATCH, FrameKind.CREDIT, FrameKind.UNWATCH))

@@ -17,10 +17,10 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.turns import Turns
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
-from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.engine.throttle import Turns
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.settings import EngineSettings
 
 FEW: Final = 16
 """So many groups without a leader need no turns."""

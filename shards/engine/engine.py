@@ -20,45 +20,45 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo, ShardMap
-from quorate.shards.access.audit import Audit, Caller, NoAudit
+from quorate.shards.engine.access.audit import Audit, Caller, NoAudit
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
 from quorate.shards.engine.elections import Elections
 from quorate.shards.engine.flushes import Flushes
 from quorate.shards.engine.greetings import Greetings
+from quorate.shards.engine.jobs.hash_scheduler import HashTurns
+from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
+from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.peer_changes import PeerChanges
 from quorate.shards.engine.peer_sections import PeerSections
 from quorate.shards.engine.presence import Presence
+from quorate.shards.engine.quiescence import Resting
 from quorate.shards.engine.registration import Registration
 from quorate.shards.engine.replicas import Replicas
-from quorate.shards.engine.resting import Resting
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.serving import Serving
+from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.ticks import SLEPT_TICKS_MAX, Ticks
-from quorate.shards.group.group_driver import GroupDriver, SyncWait
-from quorate.shards.group.groups import Groups
-from quorate.shards.group.timers import TimerTurns
-from quorate.shards.jobs.hash_turns import HashTurns
-from quorate.shards.jobs.leader_balancer import LeaderBalancer
-from quorate.shards.jobs.replica_comparisons import ReplicaComparisons
-from quorate.shards.messages.congestion import PEER
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.ports.effects import Effects
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import Store, StoredReplica
-from quorate.shards.ports.surroundings import Clock, Disk, NoProcess, Process, RandomSource
-from quorate.shards.snapshots.snapshots import Snapshots
-from quorate.shards.store.store_writer import StoreWriter
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.levels import OWN_LEVELS, Levels
-from quorate.shards.system.placement import Founding, Placement
-from quorate.shards.system.state import ClusterState
-from quorate.shards.system.timing import USUAL, Timing, timing_of
-from quorate.shards.telemetry.counts import Counts
-from quorate.shards.telemetry.journal import Journal
+from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.timers import TimerTurns
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Store, StoredReplica
+from quorate.shards.replica.interfaces.surroundings import Clock, Disk, NoProcess, Process, RandomSource
+from quorate.shards.replica.messages.congestion import PEER
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.placement import Founding, Placement
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.replica.system.timing import USUAL, Timing, timing_of
+from quorate.shards.replica.telemetry.counts import Counts
+from quorate.shards.replica.telemetry.journal import Journal
+from quorate.shards.storage.store.store_writer import StoreWriter
 
 TICKS_A_ROUND_MAX: Final = SLEPT_TICKS_MAX + 1
 """After a pause of the process, missed ticks are dropped: messages that waited come first."""

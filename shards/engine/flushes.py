@@ -16,10 +16,10 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.ticks import NEVER_MS
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import Batch
-from quorate.shards.store.store_writer import StoreWriter
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Batch
+from quorate.shards.storage.store.store_writer import StoreWriter
 
 _WRITTEN_A_ROUND: Final = 512
 """Groups that are due and that one round writes, at most."""

@@ -11,9 +11,9 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.engine.turns import Turns
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
+from quorate.shards.engine.throttle import Turns
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
 
 
 class Greetings:

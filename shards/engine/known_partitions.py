@@ -10,13 +10,13 @@ from quorate.primitives.host.catalog import decode_found, lookup_id_query, looku
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command, Query, decode_answer, encode_answer
-from quorate.shards.group.admission import UNKNOWN, PartitionTable
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.ports.surroundings import Disk, Shortage
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.node_labels import machines_of_all
-from quorate.shards.system.quotas import Over, of_quotas, refusals
-from quorate.shards.system.state import ClusterState, Member
+from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.surroundings import Disk, Shortage
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.node_labels import machines_of_all
+from quorate.shards.replica.system.quotas import Over, of_quotas, refusals
+from quorate.shards.replica.system.state import ClusterState, Member
 
 HAND_OVER_MS: Final = 500
 """Clients of a node whose disk is full try again after this time, since another node may lead by then."""

@@ -9,10 +9,10 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
 from quorate.shards.engine.presence import Presence
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
-from quorate.shards.ports.requests import Origin
-from quorate.shards.system.levels import Levels
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.system.levels import Levels
 
 _LOST: Final = encode_answer(Code.LOST, 0)
 

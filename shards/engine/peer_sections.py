@@ -7,11 +7,17 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
-from quorate.shards.messages.wire import SECTION_HEADER_BYTES, SectionKind, decode_beats, raft_at, section_end
-from quorate.shards.ports.surroundings import Disk, RandomSource, Shortage
-from quorate.shards.snapshots.wire import Reply, decode_reply, decode_snapshot
+from quorate.shards.engine.snapshots.wire import Reply, decode_reply, decode_snapshot
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.surroundings import Disk, RandomSource, Shortage
+from quorate.shards.replica.messages.wire import (
+    SECTION_HEADER_BYTES,
+    SectionKind,
+    decode_beats,
+    raft_at,
+    section_end,
+)
 
 
 class PeerSections:

@@ -12,9 +12,9 @@ from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Config
-from quorate.shards.messages.wire import SectionKind, section
-from quorate.shards.ports.effects import Priority
-from quorate.shards.ports.requests import SendToPeer
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import SendToPeer
+from quorate.shards.replica.messages.wire import SectionKind, section
 
 SIGN_OF_LIFE: Final = section(SectionKind.HEARTBEATS, b"")
 """Heartbeats of no group. Nodes of releases that do not know rest ignore it."""

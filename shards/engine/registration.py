@@ -8,15 +8,15 @@ from typing import Final
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.ports.requests import NodePart, SendRequest
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.surroundings import RandomSource
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.node_labels import Labels, whole_labels
-from quorate.shards.system.placement import LEVEL_UNKNOWN, Founding
-from quorate.shards.system.records import found_record, member_record, node_record
-from quorate.shards.system.state import NodeState
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import RandomSource
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.node_labels import Labels, whole_labels
+from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
+from quorate.shards.replica.system.records import found_record, member_record, node_record
+from quorate.shards.replica.system.state import NodeState
 
 REGISTER_RETRY_TICKS: Final = 10
 """Interval at which this node proposes its records for group 0 until they are applied."""

@@ -17,14 +17,14 @@ from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Config, ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.timers import TimerTurns
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import ReplicaIdentity, Store, StoredReplica
-from quorate.shards.ports.surroundings import Clock, RandomSource
-from quorate.shards.store.store_writer import StoreWriter
-from quorate.shards.system.orderings import open_replica
-from quorate.shards.system.placement import Founding, MissingReplica, Placement
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.timers import TimerTurns
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import ReplicaIdentity, Store, StoredReplica
+from quorate.shards.replica.interfaces.surroundings import Clock, RandomSource
+from quorate.shards.replica.system.orderings import open_replica
+from quorate.shards.replica.system.placement import Founding, MissingReplica, Placement
+from quorate.shards.storage.store.store_writer import StoreWriter
 
 _LIMITS: Final = ApplierLimits()
 _SYSTEM_LIMITS: Final = ApplierLimits(rows_a_command_max=SLOTS + 1000)

@@ -9,17 +9,17 @@ from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import decode_query, encode_answer, is_follower_read
 from quorate.shards.engine.known_partitions import KnownPartitions
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.group.groups import Groups
-from quorate.shards.group.linearizable_reads import LeaseCheck
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.messages.request_faults import contain
-from quorate.shards.messages.wire import encode_traces_section
-from quorate.shards.ports.effects import Priority
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.telemetry.traces import encode_contexts
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.linearizable_reads import LeaseCheck
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.request_faults import contain
+from quorate.shards.replica.messages.wire import encode_traces_section
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.telemetry.traces import encode_contexts
 
 _NOT_LEADER: Final = encode_answer(Code.NOT_LEADER, 0)
 _UNAVAILABLE: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reach a leader of the group")

@@ -6,32 +6,32 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.access.audit import Audit, Caller, note_quota
-from quorate.shards.access.clients import Clients
-from quorate.shards.access.control import AccessControl
-from quorate.shards.admin.admin import Administration
-from quorate.shards.admin.audited_requests import AuditedRequests
-from quorate.shards.admin.cluster_admin import ClusterAdministration
-from quorate.shards.admin.group_admin import GroupAdministration
-from quorate.shards.admin.observing import Observation
-from quorate.shards.admin.status import Status
-from quorate.shards.admin.under_way import UnderWay
+from quorate.shards.engine.access.audit import Audit, Caller, note_quota
+from quorate.shards.engine.access.clients import Clients
+from quorate.shards.engine.access.control import AccessControl
+from quorate.shards.engine.admin.admin import Administration
+from quorate.shards.engine.admin.audited_requests import AuditedRequests
+from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
+from quorate.shards.engine.admin.group_admin import GroupAdministration
+from quorate.shards.engine.admin.observing import Observation
+from quorate.shards.engine.admin.pending_requests import UnderWay
+from quorate.shards.engine.admin.status import Status
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.dispatch import Dispatch
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
-from quorate.shards.group.groups import Groups
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.messages.wire import SectionKind
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.surroundings import Process
-from quorate.shards.snapshots.snapshots import Snapshots
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.telemetry.counts import Counts
-from quorate.shards.telemetry.journal import Journal
-from quorate.shards.watches.node_watches import NodeWatches
+from quorate.shards.engine.snapshots.snapshots import Snapshots
+from quorate.shards.engine.watches.node_watches import NodeWatches
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Process
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.wire import SectionKind
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.telemetry.counts import Counts
+from quorate.shards.replica.telemetry.journal import Journal
 
 
 class Serving:

@@ -22,11 +22,11 @@ from quorate.primitives.errors import QuorateError
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.links.link import ByteLink
 from quorate.shards.engine.engine import Engine
-from quorate.shards.gate.gate import Gate
-from quorate.shards.ports.surroundings import Clock
-from quorate.shards.process.logs import log
-from quorate.shards.system.access import digest_of
-from quorate.shards.system.state import ClusterState, NodeState
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.logs import log
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.system.access import digest_of
+from quorate.shards.replica.system.state import ClusterState, NodeState
 
 LOOK_S: Final = 1.0
 ASKED_MAX: Final = 8

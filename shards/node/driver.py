@@ -26,11 +26,11 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.router.links.network import Poller
 from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.effects import ClientSender, EffectRunner, PeerSender
-from quorate.shards.ports.effects import Effects, TracedCall
-from quorate.shards.ports.store import Syncer
-from quorate.shards.process.faults import Contained
-from quorate.shards.process.gathering import Gathering
-from quorate.shards.system.timing import Timing
+from quorate.shards.replica.interfaces.effects import Effects, TracedCall
+from quorate.shards.replica.interfaces.store import Syncer
+from quorate.shards.replica.system.timing import Timing
+from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.round_pacing import Gathering
 
 HAND_OVER_S: Final = 1.0
 HOLD_MS: Final = 5

@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.ports.effects import Effects, TracedCall
-from quorate.shards.ports.store import Syncer
-from quorate.shards.process.faults import Contained, faults
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
+from quorate.shards.replica.interfaces.effects import Effects, TracedCall
+from quorate.shards.replica.interfaces.store import Syncer
+from quorate.shards.runtime.process.faults import Contained, faults
 
 
 class PeerSender(Protocol):

@@ -11,9 +11,9 @@ from typing import Final
 
 import trio
 
-from quorate.shards.process.cluster_access import ClusterAccess
-from quorate.shards.process.logs import log
-from quorate.shards.system.access import expiries
+from quorate.shards.logs import log
+from quorate.shards.replica.system.access import expiries
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 LOOK_S: Final = 1.0
 

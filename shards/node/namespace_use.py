@@ -9,12 +9,12 @@ from typing import Final
 import trio
 
 from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
-from quorate.shards.admin.observing import PRIMITIVE
-from quorate.shards.group.group_driver import GroupDriver
+from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
-from quorate.shards.ports.store import StoredStates
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.quotas import Kind
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.store import StoredStates
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.quotas import Kind
 
 FRESH_S: Final = 0.2
 """Counts of waiting calls and watches serve all questions that come within this time."""

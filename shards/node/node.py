@@ -29,22 +29,30 @@ from quorate.router.links.poller import SystemPoller
 from quorate.router.shardmap import NodeInfo
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.engine.engine import Engine
-from quorate.shards.gate.cluster_news import ClusterNews
-from quorate.shards.gate.connection_limits import ClientLimits
-from quorate.shards.gate.door import Door
-from quorate.shards.gate.gate import Gate
-from quorate.shards.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
+from quorate.shards.frontends.gate.cluster_news import ClusterNews
+from quorate.shards.frontends.gate.connection_limits import ClientLimits
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
+from quorate.shards.frontends.native import ClientServer
+from quorate.shards.logs import log
+from quorate.shards.node.access_recovery import take_tokens
 from quorate.shards.node.cut_links import CutLinks
 from quorate.shards.node.driver import DirectWait, Driver, Waker
 from quorate.shards.node.expiry import tell_expired
+from quorate.shards.node.maintenance import count_quotas, dial_itself, follow_files, keep_audit, watch_space
 from quorate.shards.node.platform import NodeStore, Platform, SystemClock, SystemPlatform
 from quorate.shards.node.rollbacks import Rollbacks
 from quorate.shards.node.self_description import SelfDescription
-from quorate.shards.node.server import ClientServer
-from quorate.shards.node.upkeep import count_quotas, dial_itself, follow_files, keep_audit, watch_space
 from quorate.shards.node.waiting import waits_for
-from quorate.shards.node.way_back import take_tokens
-from quorate.shards.peers.founding import (
+from quorate.shards.replica.interfaces.effects import TracedCall
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.system.access import NO_ACCESS, Access
+from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.replica.system.orderings import RAFT, ordering_of
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.runtime.peers.bootstrap import (
     Founder,
     FoundingRecord,
     Joined,
@@ -53,17 +61,14 @@ from quorate.shards.peers.founding import (
     Started,
     leaders_text,
 )
-from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose
-from quorate.shards.peers.joining import ask_to_join
-from quorate.shards.peers.membership import Admission, JoinRequest, decode_admission, encode_admission
-from quorate.shards.peers.mux import Mux, MuxTiming, is_wildcard
-from quorate.shards.peers.peers import Peers
-from quorate.shards.ports.effects import TracedCall
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.ports.surroundings import Clock
-from quorate.shards.process.audit_file import AuditFile
-from quorate.shards.process.cluster_access import ClusterAccess
-from quorate.shards.process.config import (
+from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose
+from quorate.shards.runtime.peers.joining import ask_to_join
+from quorate.shards.runtime.peers.membership import Admission, JoinRequest, decode_admission, encode_admission
+from quorate.shards.runtime.peers.mux import Mux, MuxTiming, is_wildcard
+from quorate.shards.runtime.peers.peers import Peers
+from quorate.shards.runtime.process.audit_file import AuditFile
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
+from quorate.shards.runtime.process.config import (
     Address,
     NodeConfig,
     NodeFailed,
@@ -75,22 +80,17 @@ from quorate.shards.process.config import (
     reason_to_stop,
     text_address,
 )
-from quorate.shards.process.faults import keep_running
-from quorate.shards.process.logs import log
-from quorate.shards.process.tuning import GC_THRESHOLDS, raise_descriptor_limit
-from quorate.shards.store.forks import close_in_children, keep_in_children
-from quorate.shards.system.access import NO_ACCESS, Access
-from quorate.shards.system.levels import OWN_LEVELS
-from quorate.shards.system.orderings import RAFT, ordering_of
-from quorate.shards.system.state import ClusterState
+from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.tuning import GC_THRESHOLDS, raise_descriptor_limit
+from quorate.shards.storage.store.forks import close_in_children, keep_in_children
 
 if TYPE_CHECKING:
     from random import Random
 
     from quorate.router.client.driver import Soon
-    from quorate.shards.etcd.gateway import Gateway
-    from quorate.shards.monitoring.http_port import HttpPort
-    from quorate.shards.serving.port import Port
+    from quorate.shards.frontends.etcd.gateway import Gateway
+    from quorate.shards.frontends.grpc.port import Port
+    from quorate.shards.frontends.monitoring.http_port import HttpPort
 
 DESCRIPTORS_KEPT: Final = 1024
 """File descriptors that are kept for the store, the peers and the listeners."""
@@ -163,11 +163,11 @@ async def prepare_node(config: NodeConfig, network: Network) -> None:
     load_machines(config.machines)
     credentials_of(config)
     for is_needed, module in (
-        (config.etcd, "etcd.gateway"), (config.grpc, "node.grpc_port"),
+        (config.etcd, "etcd.gateway"), (config.grpc, "api.port"),
         (config.admin or config.health, "monitoring.http_port"),
     ):
         if is_needed:
-            import_module(f"quorate.shards.{module}")
+            import_module(f"quorate.shards.frontends.{module}")
     if config.tracing:
         _span_maker(config, SystemClock())
     with _audit_file(config):
@@ -179,7 +179,7 @@ async def serve_operators(config: NodeConfig, standby: OnDatabase) -> None:
     """Serves ``--admin`` and ``--health`` for a process whose node does not run, until cancelled."""
     if config.admin is None and config.health is None:
         return
-    from quorate.shards.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     listening = _listening(replace(config, listen=None, etcd=(), grpc=None), SYSTEM)
     async with listening as (_, _, admin, health, _), trio.open_nursery() as nursery:
@@ -283,7 +283,7 @@ async def _run(
     )
     grpc = None
     if config.grpc is not None:
-        from quorate.shards.node.grpc_port import GrpcPort  # which other nodes need not load
+        from quorate.shards.frontends.api.port import GrpcPort  # which other nodes need not load
 
         grpc = GrpcPort(
             engine, running.address, running.ready, clients.connect, poller=poller,
@@ -422,8 +422,8 @@ def _http_ports(
     never does: it only tells whether the node serves, to programs that have no certificate."""
     if config.admin is None and config.health is None:
         return None, None
-    from quorate.shards.monitoring.dashboard.console import Console
-    from quorate.shards.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.monitoring.dashboard.console import Console
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     known = config.name, config.advertise[0], config.cluster[config.name][0]
     admin = health = None
@@ -440,7 +440,7 @@ def _http_ports(
 
 def _etcd_services(config: NodeConfig) -> dict[str, str]:
     """Where the node serves clients of etcd, for those that ask other nodes."""
-    from quorate.shards.etcd.services.cluster import service_name
+    from quorate.shards.frontends.etcd.services.cluster import service_name
 
     found: dict[str, str] = {}
     for (host, port), namespace in config.etcd:
@@ -458,7 +458,7 @@ def _gateways(
     """Those that serve clients of etcd. What they need is loaded only for them."""
     if not config.etcd:
         return []
-    from quorate.shards.etcd.gateway import Gateway
+    from quorate.shards.frontends.etcd.gateway import Gateway
 
     return [
         Gateway(

@@ -1,7 +1,7 @@
 """Runs a process of a cluster whose data is in a database: a standby, and the node while it is active.
 
-The process's roles (``shards/database/roles.py``) run on a thread of their own. They tell the event loop when
-to start and stop the node. In between, ``standby_ports.py`` serves the ports for clients.
+The process's roles (``shards/storage/database/roles.py``) run on a thread of their own. They tell the event
+loop when to start and stop the node. In between, ``standby_relay.py`` serves the ports for clients.
 """
 
 from __future__ import annotations
@@ -18,22 +18,14 @@ import trio
 
 from quorate.primitives.errors import InvariantViolation
 from quorate.router.links.network import Network
-from quorate.shards.database.cache import CacheDirectory
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.full_disk import FullDisk
-from quorate.shards.database.journal import Incompatible, Record, Refused, finish
-from quorate.shards.database.migration import Migration
-from quorate.shards.database.postgres import PostgresJournal
-from quorate.shards.database.roles import Roles, RoleSettings, Stopping, engine_settings
-from quorate.shards.database.shipping import ShippingStore
-from quorate.shards.database.steps import NODE_NAME
-from quorate.shards.monitoring.build import release
-from quorate.shards.monitoring.database import DatabaseProcess
+from quorate.shards.frontends.monitoring.build import release
+from quorate.shards.frontends.monitoring.database import DatabaseProcess
+from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
+from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, prepare_node, run_node, serve_operators
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
-from quorate.shards.node.standby_ports import StandbyPorts, describe_ports
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.process.config import (
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.runtime.process.config import (
     DatabaseConfig,
     DirectoryInUse,
     NodeConfig,
@@ -41,12 +33,20 @@ from quorate.shards.process.config import (
     StartError,
     address_text,
 )
-from quorate.shards.process.faults import keep_running
-from quorate.shards.process.logs import log
-from quorate.shards.process.tuning import raise_descriptor_limit
-from quorate.shards.store.directory import DirectoryRefused, InUse
-from quorate.shards.store.rocks import RocksStore, StoreSettings
-from quorate.shards.store.syncer import EventLoop, SyncRequests
+from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.tuning import raise_descriptor_limit
+from quorate.shards.storage.database.cache import CacheDirectory
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.full_disk import FullDisk
+from quorate.shards.storage.database.journal import Incompatible, Record, Refused, finish
+from quorate.shards.storage.database.migration import Migration
+from quorate.shards.storage.database.postgres import PostgresJournal
+from quorate.shards.storage.database.roles import Roles, RoleSettings, Stopping, engine_settings
+from quorate.shards.storage.database.shipping import ShippingStore
+from quorate.shards.storage.database.steps import NODE_NAME
+from quorate.shards.storage.store.directory import DirectoryRefused, InUse
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+from quorate.shards.storage.store.syncer import EventLoop, SyncRequests
 
 STOP_S: Final = 1.5
 """How long a process that stops waits for the database."""
@@ -147,7 +147,7 @@ class _Syncs(SyncRequests):
 
 
 class _Host:
-    """See :class:`quorate.shards.database.roles.Host`. Only :meth:`run` runs on the event loop."""
+    """See :class:`quorate.shards.storage.database.roles.Host`. Only :meth:`run` runs on the event loop."""
 
     def __init__(self, cache: CacheDirectory) -> None:
         self._cache: Final = cache
@@ -250,7 +250,8 @@ class _Platform:
 
 
 class _Identity:
-    """See :class:`quorate.shards.peers.founding.NodeRecord`. The node is alone, so only its level changes."""
+    """See :class:`quorate.shards.runtime.peers.bootstrap.NodeRecord`. The node is alone, so only its level
+    changes."""
 
     def __init__(self, store: ShippingStore) -> None:
         identity = store.cache.identity

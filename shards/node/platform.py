@@ -18,11 +18,11 @@ from random import Random
 from typing import Final, NamedTuple, Protocol
 
 from quorate.router.links.network import SYSTEM, Network
-from quorate.shards.monitoring.measured import OnDatabase
-from quorate.shards.peers.founding import NodeRecord
-from quorate.shards.ports.store import Store, StoreDamaged, StoreFailed, Syncer
-from quorate.shards.ports.surroundings import Clock, Usage
-from quorate.shards.process.config import (
+from quorate.shards.frontends.monitoring.measured import OnDatabase
+from quorate.shards.replica.interfaces.store import Store, StoreDamaged, StoreFailed, Syncer
+from quorate.shards.replica.interfaces.surroundings import Clock, Usage
+from quorate.shards.runtime.peers.bootstrap import NodeRecord
+from quorate.shards.runtime.process.config import (
     SALT_VARIABLE,
     DirectoryInUse,
     NodeConfig,
@@ -30,17 +30,17 @@ from quorate.shards.process.config import (
     StartError,
     reason_to_stop,
 )
-from quorate.shards.process.usage import ProcessUsage
-from quorate.shards.store.directory import (
+from quorate.shards.runtime.process.usage import ProcessUsage
+from quorate.shards.storage.store.directory import (
     DirectoryRefused,
     InUse,
     OfAnotherNode,
     RemovedFromCluster,
     StoreDirectory,
 )
-from quorate.shards.store.rocks import RocksStore, StoreSettings
-from quorate.shards.store.space import DiskSpace
-from quorate.shards.store.syncer import EventLoop, SyncThread
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+from quorate.shards.storage.store.space import DiskSpace
+from quorate.shards.storage.store.syncer import EventLoop, SyncThread
 
 _CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """It keeps counting while the computer sleeps. Otherwise a replica would take old proofs for fresh ones."""
@@ -65,7 +65,7 @@ class NodeStore(NamedTuple):
     directory: NodeRecord
     store: Store
     start_syncer: Callable[[EventLoop, SyncDone, SyncFailed], ClosingSyncer]
-    """Starts the store's syncer, see :class:`quorate.shards.store.syncer.SyncThread`."""
+    """Starts the store's syncer, see :class:`quorate.shards.storage.store.syncer.SyncThread`."""
     space: DiskSpace | None = None
     """The free space of the disk; None if it has no end."""
     database: OnDatabase | None = None

@@ -17,10 +17,10 @@ from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.router.client.client import Client, attach
 from quorate.router.slots import slot_of_name
-from quorate.shards.admin.observing import PRIMITIVE
-from quorate.shards.process.cluster_access import ClusterAccess
-from quorate.shards.process.logs import log
-from quorate.shards.system.quotas import KINDS, Kind, quotas, reached, reached_records
+from quorate.shards.engine.admin.observing import PRIMITIVE
+from quorate.shards.logs import log
+from quorate.shards.replica.system.quotas import KINDS, Kind, quotas, reached, reached_records
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 COUNT_S: Final = 10.0
 """Pause between two counts."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from quorate.shards.monitoring.condition import condition
-from quorate.shards.monitoring.measured import MeasuredNode
-from quorate.shards.monitoring.report import report
-from quorate.shards.ports.surroundings import UNCOUNTED, Usage
-from quorate.shards.process.config import NodeConfig
+from quorate.shards.frontends.monitoring.condition import condition
+from quorate.shards.frontends.monitoring.measured import MeasuredNode
+from quorate.shards.frontends.monitoring.report import report
+from quorate.shards.replica.interfaces.surroundings import UNCOUNTED, Usage
+from quorate.shards.runtime.process.config import NodeConfig
 
 
 class SelfDescription:
-    """See :class:`~quorate.shards.ports.surroundings.Process`. The engine exists before the other parts of
-    the node, which are described from :meth:`begin` on."""
+    """See :class:`~quorate.shards.replica.interfaces.surroundings.Process`. The engine exists before the
+    other parts of the node, which are described from :meth:`begin` on."""
 
     def __init__(self, config: NodeConfig, usage: Usage, dashboard: str | None) -> None:
         """``dashboard``: the URL of the node's dashboard."""

@@ -10,8 +10,8 @@ from opentelemetry import trace
 from opentelemetry.trace import NonRecordingSpan, SpanContext, SpanKind, TraceFlags
 
 from quorate.router.client.exporting import tracer
-from quorate.shards.ports.effects import TracedCall
-from quorate.shards.ports.surroundings import Clock
+from quorate.shards.replica.interfaces.effects import TracedCall
+from quorate.shards.replica.interfaces.surroundings import Clock
 
 CALLS_A_SECOND_MAX: Final = 200
 """Making the spans of a call takes a third of a millisecond. Further calls have only the client's."""

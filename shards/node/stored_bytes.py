@@ -20,11 +20,11 @@ from quorate.primitives.types.machine.machine import MachineMachine
 from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 from quorate.router.slots import slot_of_partition
-from quorate.shards.admin.observing import PRIMITIVE
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.ports.store import StateView, StoredStates
-from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.quotas import Kind
+from quorate.shards.engine.admin.observing import PRIMITIVE
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.store import StateView, StoredStates
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.quotas import Kind
 
 PAUSE_S: Final = 0.02
 """Pause between two slices. So counting takes a few percent of a processor."""

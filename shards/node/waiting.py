@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.shards.engine.engine import Engine
-from quorate.shards.peers.peers import Peers
+from quorate.shards.runtime.peers.peers import Peers
 
 _NAMES_SHOWN: Final = 5
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import Run, free_port, quorate
 from tests.helpers.waiting import wait_until
 

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.cli.common import Naming, administer
 from quorate.ops.commands.cluster import group, slot
 from quorate.ops.commands.cluster.status import status

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from quorate.bench.fleet import checks
-from quorate.bench.fleet.systems import SYSTEMS
-from quorate.bench.runs.loader import CALLS, measure
-from quorate.bench.runs.recording import LoaderArguments
-from quorate.bench.runs.registry import SUBJECTS
-from quorate.bench.runs.results import Shape, read
+from quorate.bench.load.fleet import checks
+from quorate.bench.load.fleet.systems import SYSTEMS
+from quorate.bench.load.runs.loader import CALLS, measure
+from quorate.bench.load.runs.recording import LoaderArguments
+from quorate.bench.load.runs.registry import SUBJECTS
+from quorate.bench.load.runs.results import Shape, read
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import quorate

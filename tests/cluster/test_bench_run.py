@@ -8,12 +8,12 @@ import msgspec
 import pytest
 import trio
 
-from quorate.bench.runs.loader import WORKLOADS, measure
-from quorate.bench.runs.operations import ENTRIES, entries, prepare
-from quorate.bench.runs.quorate_subject import QUORATE, QUORATE_EMBEDDED
-from quorate.bench.runs.recording import LoaderArguments
-from quorate.bench.runs.results import Load, Shape, read
-from quorate.bench.runs.scenarios import fan_out
+from quorate.bench.load.runs.loader import WORKLOADS, measure
+from quorate.bench.load.runs.operations import ENTRIES, entries, prepare
+from quorate.bench.load.runs.quorate_subject import QUORATE, QUORATE_EMBEDDED
+from quorate.bench.load.runs.recording import LoaderArguments
+from quorate.bench.load.runs.results import Load, Shape, read
+from quorate.bench.load.runs.scenarios import fan_out
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import environment, quorate
@@ -50,7 +50,7 @@ async def test_with_many_groups_each_has_a_partition(node: Node) -> None:
 
 
 async def test_at_a_rate_every_due_call_is_made(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.bench.runs.recording.LATE_SECONDS", GUARD_S)
+    monkeypatch.setattr("quorate.bench.load.runs.recording.LATE_SECONDS", GUARD_S)
     load = await measure(asked(node, "mixed", rate=100.0), lambda: None)
     assert load.operations == 30
     assert load.seconds >= 0.29

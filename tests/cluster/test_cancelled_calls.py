@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from quorate.bench.cancellations.programs import PROGRAMS
+from quorate.bench.verify.cancellations.programs import PROGRAMS
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.loops import LOOPS
 from tests.helpers.waiting import GUARD_S
@@ -39,7 +39,7 @@ def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_ur
 
 IN_FINALIZERS = """
 import gc, signal, sys
-from quorate.bench.cancellations.programs import Program
+from quorate.bench.verify.cancellations.programs import Program
 
 class Garbage:
     def __del__(self):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port, quorate
 from tests.helpers.nodeprocess import refused
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -9,7 +9,7 @@ import quorate
 from quorate.blocking import Replica, connect
 from quorate.ops.cli import app
 from quorate.shards.node import cut_links
-from quorate.shards.peers.mux import Mux
+from quorate.shards.runtime.peers.mux import Mux
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 

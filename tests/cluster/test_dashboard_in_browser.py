@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import quorate.blocking
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.browser import Browser, browser, missing
 from tests.helpers.devprocess import quorate as quorate_command

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.errors import QuorateError
 from tests.helpers.nodeprocess import a_cluster
 

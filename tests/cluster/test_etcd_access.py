@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.peers.serving import free_ports
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.load.peers.serving import free_ports
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -11,15 +11,15 @@ from typing import NamedTuple
 
 import pytest
 
-from quorate.bench.etcd_api.client import Connection
-from quorate.bench.etcd_api.comparing import Difference, compare
-from quorate.bench.etcd_api.known import row_of
-from quorate.bench.etcd_api.recording import Recording, load
-from quorate.bench.etcd_api.trials import TRIALS, mismatches, run_all
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.peers.serving import free_ports
-from quorate.shards.etcd.wire.messages import encode
-from quorate.shards.serving.link import FAILED
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.load.peers.serving import free_ports
+from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.comparing import Difference, compare
+from quorate.bench.verify.etcd_api.known import row_of
+from quorate.bench.verify.etcd_api.recording import Recording, load
+from quorate.bench.verify.etcd_api.trials import TRIALS, mismatches, run_all
+from quorate.shards.frontends.etcd.wire.messages import encode
+from quorate.shards.frontends.grpc.link import FAILED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S

@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.etcd_api.requests import fields_of
-from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.runs.scratch import free_port
-from quorate.router.grpc.status import Status
-from quorate.shards.etcd.wire.messages import encode
+from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
+from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.verify.etcd_api.requests import fields_of
+from quorate.shards.frontends.etcd.wire.messages import encode
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until
 

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from quorate import blocking
-from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.runs.scratch import free_port
-from quorate.shards.etcd.leaders import NO_LEADER
-from quorate.shards.etcd.wire.messages import encode
+from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
+from quorate.bench.load.runs.scratch import free_port
+from quorate.shards.frontends.etcd.leaders import NO_LEADER
+from quorate.shards.frontends.etcd.wire.messages import encode
 from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.waiting import GUARD_S, wait_until
 

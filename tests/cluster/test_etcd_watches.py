@@ -12,15 +12,15 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
-from quorate.bench.etcd_api.requests import fields_of
-from quorate.bench.nodes.cluster import PEER_PORTS, Cluster
-from quorate.bench.runs.scratch import free_port
-from quorate.router.grpc.status import Status
-from quorate.shards.etcd.rights import LOG_IN
-from quorate.shards.etcd.services.locks import EXPIRED
-from quorate.shards.etcd.watching.source import NO_EVENTS
-from quorate.shards.etcd.wire.messages import encode
-from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
+from quorate.bench.harness.nodes.cluster import PEER_PORTS, Cluster
+from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.verify.etcd_api.requests import fields_of
+from quorate.shards.frontends.etcd.rights import LOG_IN
+from quorate.shards.frontends.etcd.services.locks import EXPIRED
+from quorate.shards.frontends.etcd.watching.source import NO_EVENTS
+from quorate.shards.frontends.etcd.wire.messages import encode
+from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused, path_of, request_of
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from quorate.bench.processes.client import RECORDED
-from quorate.bench.processes.episode import Plan, play
-from quorate.bench.processes.faults import REGISTRY
-from quorate.bench.processes.faults_all import LOADED
-from quorate.bench.processes.judging import judge
-from quorate.bench.processes.network import CannotRun, Network, a_network
-from quorate.bench.processes.report import Run, page
+from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.episode import Plan, play
+from quorate.bench.verify.processes.faults import REGISTRY
+from quorate.bench.verify.processes.faults_all import LOADED
+from quorate.bench.verify.processes.judging import judge
+from quorate.bench.verify.processes.network import CannotRun, Network, a_network
+from quorate.bench.verify.processes.report import Run, page
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
@@ -38,7 +38,7 @@ def network() -> Iterator[Network]:
 def test_histories_are_valid_under_faults_and_work_goes_on_after_healing(
     network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.bench.processes.episode.PROGRESS_SECONDS", GUARD_S)
+    monkeypatch.setattr("quorate.bench.verify.processes.episode.PROGRESS_SECONDS", GUARD_S)
     assert set(FAULTS) <= set(LOADED)
     kinds = [REGISTRY[name] for name in FAULTS]
     plan = Plan(1, "short", len(NAMES), kinds, RECORDED, 20.0, LONGEST, pause=PAUSE)

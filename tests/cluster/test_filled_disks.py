@@ -15,11 +15,11 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.ports.store import Batch
-from quorate.shards.store.directory import StoreDirectory
-from quorate.shards.store.rocks import RocksStore, StoreSettings
+from quorate.shards.replica.interfaces.store import Batch
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 

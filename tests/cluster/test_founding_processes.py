@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from quorate import blocking
-from quorate.bench.nodes.cluster import NAMES, PEER_PORTS
+from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS
 from quorate.testing import Cluster
 from tests.helpers.devprocess import quorate
 from tests.helpers.nodeprocess import a_cluster

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 

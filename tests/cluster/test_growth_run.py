@@ -7,12 +7,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorate.bench.budget.__main__ import main as budget_main
-from quorate.bench.budget.profile import CannotProfile, find_spy
-from quorate.bench.budget.results import CLIENT, LEADER, Budget
-from quorate.bench.growth.__main__ import SECTIONS
-from quorate.bench.growth.__main__ import main as growth_main
-from quorate.bench.growth.results import Growth, read
+from quorate.bench.load.budget.__main__ import main as budget_main
+from quorate.bench.load.budget.profile import CannotProfile, find_spy
+from quorate.bench.load.budget.results import CLIENT, LEADER, Budget
+from quorate.bench.load.growth.__main__ import SECTIONS
+from quorate.bench.load.growth.__main__ import main as growth_main
+from quorate.bench.load.growth.results import Growth, read
 from tests.helpers.devprocess import free_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]

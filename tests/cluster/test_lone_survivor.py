@@ -11,11 +11,11 @@ import pytest
 import quorate.blocking
 from quorate.ops.cli.exits import DONE, FAILED, Failure
 from quorate.ops.commands.cluster.recover import recover
-from quorate.ops.nodes.computer import is_kept, is_member
-from quorate.shards.offline import recovering
-from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, node_of
-from quorate.shards.store.rocks import RocksStore
-from quorate.shards.system.computers import NAME_TAKEN
+from quorate.ops.nodes.host_processes import is_kept, is_member
+from quorate.shards.node.offline import recovering
+from quorate.shards.replica.system.hosts import NAME_TAKEN
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
+from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.computers import NAMES, Computers, computers_of, even
 from tests.helpers.waiting import GUARD_S, wait_until
 

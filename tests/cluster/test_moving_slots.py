@@ -12,8 +12,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.holding.__main__ import change_groups
-from quorate.bench.holding.holders import Holders
+from quorate.bench.verify.holding.__main__ import change_groups
+from quorate.bench.verify.holding.holders import Holders
 from quorate.ops.cli.common import administer
 from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name

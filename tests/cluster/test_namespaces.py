@@ -14,7 +14,7 @@ import quorate
 import quorate.blocking
 from quorate.router.client import namespaces
 from quorate.router.client.namespaces import Namespaces
-from quorate.shards.admin.observing import NAMESPACES_MAX
+from quorate.shards.engine.admin.observing import NAMESPACES_MAX
 from quorate.testing import Node, cluster
 from tests.helpers.devprocess import Run
 from tests.helpers.waiting import GUARD_S, wait_until

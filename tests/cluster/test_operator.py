@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from quorate.bench.runs.scratch import CODE, environment
+from quorate.bench.load.runs.scratch import CODE, environment
 from tests.compat.former import take_former_release
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT
@@ -14,27 +14,35 @@ from tests.helpers.devprocess import ROOT
 pytestmark = pytest.mark.cluster
 RUN = f"import runpy, sys; sys.path += [{str(ROOT)!r}]; runpy.run_module('tests.operators', {{}}, '__main__')"
 """The checkout comes last, so that the compiled or planted packages run."""
-HEALTH = "shards/monitoring/dashboard/health.py"
+HEALTH = "shards/frontends/monitoring/dashboard/health.py"
 PLANTED = {
     "serve deletes the last copy": (
-        "--real --founders 1 --steps lose-disk --count 3 --seeds 0-7", "has no leader|have no leader", [
+        "--real --founders 1 --steps lose-disk --count 3 --seeds 0-7",
+        "has no leader|have no leader",
+        [
             (HEALTH, "if is_stuck else", "if False else"),
             (HEALTH, "if _has_lost_its_name(node) else", "if False else"),
-            ("shards/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
-            ("shards/peers/membership.py", "if not needy:", "if True:"),
-            ("ops/nodes/computer.py", "if is_kept(directory):", "if False:"),
+            ("shards/engine/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
+            ("shards/runtime/peers/membership.py", "if not needy:", "if True:"),
+            ("ops/nodes/host_processes.py", "if is_kept(directory):", "if False:"),
         ],
     ),
     "status misses a cut link": (
-        "--founders 3 --steps cut --count 2 --seeds 0-9", "status --replicas succeeded, but without", [
-            ("shards/monitoring/dashboard/overview.py", "in links.items() if not is_up]", "in ()]"),
-        ],
+        "--founders 3 --steps cut --count 2 --seeds 0-9",
+        "status --replicas succeeded, but without",
+        [("shards/frontends/monitoring/dashboard/overview.py", "in links.items() if not is_up]", "in ()]")],
     ),
     "two voters stay on one host": (
-        "--real --founders 3 --steps processes --count 2 --seeds 0-8 --former FORMER", "two voters on one", [
-            ("shards/peers/membership.py", "return _NEEDS_LEVEL if is_further", "return None if is_further"),
-            ("shards/balancing/planner.py", "if use.computer in staying:", "if False:"),
-            ("shards/balancing/rules.py", "if len(computers) < len(uses):", "if False:"),
+        "--real --founders 3 --steps processes --count 2 --seeds 0-8 --former FORMER",
+        "two voters on one",
+        [
+            (
+                "shards/runtime/peers/membership.py",
+                "return _NEEDS_LEVEL if is_further",
+                "return None if is_further",
+            ),
+            ("shards/engine/balancing/planner.py", "if use.computer in staying:", "if False:"),
+            ("shards/engine/balancing/rules.py", "if len(computers) < len(uses):", "if False:"),
         ],
     ),
 }

@@ -14,8 +14,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.streams.trio_runtime import TrioRuntime
-from quorate.bench.workloads.reads import ReadWorkload
+from quorate.bench.verify.streams.trio_runtime import TrioRuntime
+from quorate.bench.verify.workloads.reads import ReadWorkload
 from quorate.testing import Cluster, Node
 from tests.helpers.waiting import GUARD_S
 

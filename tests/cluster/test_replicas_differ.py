@@ -16,14 +16,14 @@ import trio
 import quorate
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.node.node import run_node
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.process.config import NodeConfig
-from quorate.shards.store.directory import StoreDirectory
-from quorate.shards.store.rocks import RocksStore
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.runtime.process.config import NodeConfig
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.monitoring.test_monitoring import ask
+from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 NAMES = ("n1", "n2", "n3")

@@ -11,7 +11,7 @@ import trio
 
 import quorate
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind, decode_control, encode_control

@@ -8,7 +8,7 @@ import pytest
 
 import quorate
 import quorate.blocking
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.waiting import GUARD_S

@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.runs.scratch import free_node_port
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.load.runs.scratch import free_node_port
 
 NAMES = [f"counter {number}" for number in range(16)]
 ROUNDS = 10

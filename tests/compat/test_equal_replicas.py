@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from quorate import connect
-from quorate.bench.nodes.cluster import NAMES as NODES
+from quorate.bench.harness.nodes.cluster import NAMES as NODES
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from tests.compat.every_operation import TYPES, EveryOperation
 from tests.compat.former import RELEASES

@@ -9,13 +9,15 @@ import pickle
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
+from pkgutil import iter_modules
 from typing import get_type_hints
 
 import pytest
 
 import quorate
 import quorate.blocking
-from quorate._former_paths import MOVED
+from quorate._former_paths import MOVED, PACKAGES
 from tests.compat.former import RELEASES, take_former_release
 from tests.helpers.waiting import GUARD_S
 
@@ -48,11 +50,14 @@ def test_a_former_path_gives_the_very_module_of_today():
         import_module("quorate.primitives.never")
 
 
-def test_every_module_of_the_last_release_can_be_imported(former):
-    for folder in ("primitives", "router", "ops"):
-        for path in (former / folder).rglob("[!_]*.py"):
-            parts = path.relative_to(former).with_suffix("").parts
-            assert import_module(".".join(["quorate", *parts]))
+def test_the_modules_of_a_former_package_are_loaded_once():
+    for before, today in PACKAGES.items():
+        for found in iter_modules(import_module(f"quorate.{today}").__path__):
+            assert find_spec(f"quorate.{before}.{found.name}").origin
+    module = import_module("quorate.bench.checker.models.map")
+    assert module is import_module("quorate.bench.verify.checker.models.map")
+    with pytest.raises(ModuleNotFoundError, match=r"quorate\.bench\.checker\.never"):
+        import_module("quorate.bench.checker.never")
 
 
 def test_public_names_are_where_the_last_release_imported_them_from(former):

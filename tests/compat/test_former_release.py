@@ -14,10 +14,10 @@ import pytest
 import trio
 
 from quorate import UpgradeNeeded, connect
-from quorate.bench.nodes.cluster import NAMES
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.primitives.wire.codec import encode_key
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.compat.everything import REPLACED, SHARED
 from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient
 from tests.helpers.devprocess import CODE, ROOT, environment, free_port, quorate

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
-from quorate.bench.holding.__main__ import change_groups
-from quorate.bench.holding.holders import Holders
-from quorate.bench.nodes.cluster import NAMES
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.verify.holding.__main__ import change_groups
+from quorate.bench.verify.holding.holders import Holders
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from tests.compat.former import LEVELS

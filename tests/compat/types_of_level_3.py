@@ -15,9 +15,9 @@ from typing import Any, Final
 import trio
 
 import quorate
-from quorate.bench.workloads.machine import Tally
+from quorate.bench.verify.workloads.machine import Tally
 
-MACHINES: Final = ("quorate.bench.workloads.machine",)
+MACHINES: Final = ("quorate.bench.verify.workloads.machine",)
 WRITTEN: Final[dict[str, Any]] = {
     "sorted map": [("a", 1), ("b", {"x": [None]})],
     "sorted set": [1, b"2", "3"],

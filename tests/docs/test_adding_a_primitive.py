@@ -73,7 +73,7 @@ def test_the_type_lacks_nothing(copy: Path) -> None:
 
 def test_the_tests_of_rights_and_transactions_cover_it_without_a_change(copy: Path) -> None:
     run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_transactions.py",
-        "tests/unit/shards/access/test_access_matrix.py", "-k", "peak or tables")
+        "tests/unit/shards/engine/access/test_access_matrix.py", "-k", "peak or tables")
 
 
 @pytest.mark.cluster

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.processes.faults_all import LOADED
-from quorate.bench.world.faults import KINDS
+from quorate._former_paths import PACKAGES
+from quorate.bench.verify.processes.faults_all import LOADED
+from quorate.bench.verify.world.faults import KINDS
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -32,7 +33,8 @@ def missing(text: str) -> set[str]:
     code = "\n".join(CODE.findall(text))
     created = {*CREATED.findall(text), "first.py"}
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
-    modules = [name.removeprefix("quorate.").replace(".", "/") for name in MODULE.findall(code)]
+    named = (name.removeprefix("quorate.") for name in MODULE.findall(code))
+    modules = [PACKAGES.get(name, name).replace(".", "/") for name in named]
     return {
         *(path for path in set(PATH.findall(code)) - created if not (ROOT / path.rstrip(".")).exists()),
         *(set(SOURCE.findall(code)) - SOURCES - created),
@@ -68,7 +70,7 @@ def test_the_methods_that_the_architecture_names_exist() -> None:
 
 
 def test_a_wrong_name_is_noticed() -> None:
-    text = "`shards/gone.py` `gone.py` `make gone` `python -m bench.gone`\n`shards/store/wal.py` make sense"
+    text = "`shards/gone.py` `gone.py` `make gone` `python -m bench.gone`\n`shards/logs.py` make sense"
     assert missing(text) == {"shards/gone.py", "gone.py", "make gone", "bench/gone"}
 
 

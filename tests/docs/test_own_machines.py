@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.errors import CommandRefused, UpgradeNeeded
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.nodeprocess import Cluster, a_cluster

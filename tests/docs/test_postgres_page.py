@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from quorate.bench.postgres.server import PASSWORD
+from quorate.bench.verify.postgres.server import PASSWORD
 from tests.docs.test_etcd_page import BLOCKS, FILES
 from tests.docs.test_examples import commands, matches
 from tests.docs.test_operators_guide import Shell

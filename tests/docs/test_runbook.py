@@ -10,8 +10,8 @@ import subprocess
 import pytest
 import yaml
 
-from quorate.shards.monitoring.database_metrics import DATABASE_FAMILIES
-from quorate.shards.monitoring.metrics import FAMILIES, PREFIX
+from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES
+from quorate.shards.frontends.monitoring.metrics import FAMILIES, PREFIX
 from tests.helpers.devprocess import ROOT
 
 RULES = ROOT / "ops" / "deploy" / "prometheus" / "quorate.rules.yaml"

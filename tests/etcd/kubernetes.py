@@ -19,7 +19,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.harness.nodes.cluster import NAMES
 from tests.etcd.installing import provide
 from tests.etcd.nodes import EtcdNodes, etcd_nodes
 from tests.kubernetes.servers import ADDRESS, PORT, TOKEN, Servers, alone

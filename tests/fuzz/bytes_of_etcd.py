@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 
-from quorate.shards.etcd.wire.messages import Malformed, decode
-from quorate.shards.etcd.wire.weights import Weight
-from quorate.shards.serving.calls import Failure
-from quorate.shards.serving.plain_http import TYPE, PlainHttp
+from quorate.shards.frontends.etcd.wire.messages import Malformed, decode
+from quorate.shards.frontends.etcd.wire.weights import Weight
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.plain_http import TYPE, PlainHttp
 from tests.fuzz.target import read, same, target
 from tests.helpers.etcd_json import read_messages
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import hpack
 
-from quorate.router.grpc.connection import (
+from quorate.shards.frontends.grpc.wire.connection import (
     ACK,
     DATA,
     END_HEADERS,
@@ -22,7 +22,7 @@ from quorate.router.grpc.connection import (
     Connection,
     frame,
 )
-from quorate.router.grpc.headers import ENTRY_BYTES, LIST_BYTES_MAX, BadHeaders, Decoder
+from quorate.shards.frontends.grpc.wire.headers import ENTRY_BYTES, LIST_BYTES_MAX, BadHeaders, Decoder
 from tests.fuzz.target import Misread, read, same, target
 
 _FIELDS: Final = [

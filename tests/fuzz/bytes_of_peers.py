@@ -8,7 +8,21 @@ from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
 from quorate.raftgroup.types import Entry, EntryKind, Index, Membership, Message, MessageKind, ReplicaId, Term
-from quorate.shards.messages.wire import (
+from quorate.shards.engine.snapshots.wire import (
+    Part,
+    Reply,
+    decode_end,
+    decode_head,
+    decode_reply,
+    decode_rows,
+    decode_snapshot,
+    encode_end,
+    encode_head,
+    encode_reply,
+    encode_row,
+    encode_snapshot,
+)
+from quorate.shards.replica.messages.wire import (
     SECTION_HEADER,
     PeerFrameKind,
     SectionKind,
@@ -27,8 +41,9 @@ from quorate.shards.messages.wire import (
     section,
     sections,
 )
-from quorate.shards.peers.founding import Statement, decode_statement, encode_statement
-from quorate.shards.peers.handshake import (
+from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.runtime.peers.bootstrap import Statement, decode_statement, encode_statement
+from quorate.shards.runtime.peers.handshake import (
     PEER_VERSION,
     Hello,
     Refusal,
@@ -38,7 +53,7 @@ from quorate.shards.peers.handshake import (
     encode_refused,
     objection,
 )
-from quorate.shards.peers.membership import (
+from quorate.shards.runtime.peers.membership import (
     Admission,
     JoinRequest,
     decode_admission,
@@ -46,21 +61,6 @@ from quorate.shards.peers.membership import (
     encode_admission,
     encode_request,
 )
-from quorate.shards.snapshots.wire import (
-    Part,
-    Reply,
-    decode_end,
-    decode_head,
-    decode_reply,
-    decode_rows,
-    decode_snapshot,
-    encode_end,
-    encode_head,
-    encode_reply,
-    encode_row,
-    encode_snapshot,
-)
-from quorate.shards.system.levels import OWN_LEVELS
 from tests.fuzz.target import read, same, target
 
 _AT: Final = SECTION_HEADER.size

@@ -6,12 +6,19 @@ from typing import Final
 
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import encode_frame
-from quorate.shards.messages.wire import PeerFrameKind, SectionKind, encode_read_ask, frame, section
-from quorate.shards.peers.founding import Statement, encode_statement
-from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose, Refusal, RefusalCode, encode_refused
-from quorate.shards.peers.handshake import encode_hello as encode_peer_hello
-from quorate.shards.peers.membership import JoinRequest, encode_request
-from quorate.shards.system.levels import OWN_LEVELS
+from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, encode_read_ask, frame, section
+from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.runtime.peers.bootstrap import Statement, encode_statement
+from quorate.shards.runtime.peers.handshake import (
+    PEER_VERSION,
+    Hello,
+    Purpose,
+    Refusal,
+    RefusalCode,
+    encode_refused,
+)
+from quorate.shards.runtime.peers.handshake import encode_hello as encode_peer_hello
+from quorate.shards.runtime.peers.membership import JoinRequest, encode_request
 from tests.fuzz.targets import TARGETS
 from tests.fuzz.whole_nodes import pieces
 

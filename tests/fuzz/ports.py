@@ -18,7 +18,7 @@ from urllib.request import urlopen
 
 import quorate
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.fuzz.conversations import NODE, of_browsers, of_clients, of_nodes
 from tests.fuzz.disorder import disordered

@@ -10,7 +10,7 @@ from collections import defaultdict
 from random import Random
 from typing import Final
 
-from quorate.bench.micro.names import name_in
+from quorate.bench.load.micro.names import name_in
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.registry import machines

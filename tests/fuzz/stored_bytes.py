@@ -46,11 +46,11 @@ from quorate.primitives.wire.records import (
     level_of_entry,
 )
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
-from quorate.shards.messages import log_record as logrecord
-from quorate.shards.messages.checksum import crc32c
-from quorate.shards.ports.store import StoreDamaged
-from quorate.shards.store.layout import ROUND_KEY, encode_round
-from quorate.shards.store.wal import BLOCK_BYTES, WalBatch, read_wal
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages import log_record as logrecord
+from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.store.layout import ROUND_KEY, encode_round
+from quorate.shards.storage.store.wal import BLOCK_BYTES, WalBatch, read_wal
 from tests.fuzz.target import Misread, read, same, target
 
 

@@ -32,9 +32,9 @@ from quorate.router.wire.frames import (
     encode_requests,
 )
 from quorate.router.wire.watchframes import WatchRequest, encode_watch
-from quorate.shards.admin.admin import Administration
-from quorate.shards.messages.wire import SectionKind
-from quorate.shards.store.wal import BLOCK_BYTES, WalFault, read_wal
+from quorate.shards.engine.admin.admin import Administration
+from quorate.shards.replica.messages.wire import SectionKind
+from quorate.shards.storage.store.wal import BLOCK_BYTES, WalFault, read_wal
 from tests.fuzz.stored_bytes import wal_record
 from tests.fuzz.whole_nodes import NONCE, Stage, node_frames, node_sections, piece
 

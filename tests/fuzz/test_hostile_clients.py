@@ -10,8 +10,8 @@ from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import Query, Read, Register, encode_query, encode_register
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
-from quorate.shards.group.reads import ANSWER_BYTES_A_ROUND
-from quorate.shards.jobs.deletions import DELETIONS_MAX
+from quorate.shards.engine.jobs.deletions import DELETIONS_MAX
+from quorate.shards.replica.group.reads import ANSWER_BYTES_A_ROUND
 from tests.fuzz.asking import GROUP, ID, Asking
 
 

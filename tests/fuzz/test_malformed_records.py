@@ -30,7 +30,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.types import Index
 from quorate.router.slots import partition_of_key, slot_of_partition
-from quorate.shards.ports.requests import Origin
+from quorate.shards.replica.interfaces.requests import Origin
 from tests.fuzz.asking import GROUP, Asking
 from tests.helpers.waiting import GUARD_S
 

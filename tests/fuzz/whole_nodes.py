@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final
 
-from quorate.bench.world.clock import Heap, Seed, Trace
-from quorate.bench.world.cluster import Cluster
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.cluster import Cluster
 from quorate.primitives.errors import Code
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import pack, unpack
@@ -23,8 +23,8 @@ from quorate.primitives.wire.records import CommandBatch, Register, Type, encode
 from quorate.router.wire.connection import Connection, Role, Welcome, encode_hello, encode_welcome
 from quorate.router.wire.frames import HEADER_BYTES, VERSION, FrameKind, encode_control, encode_requests
 from quorate.router.wire.watchframes import WatchRequest, encode_watch
-from quorate.shards.access.audit import Caller
-from quorate.shards.messages.wire import (
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.replica.messages.wire import (
     SectionKind,
     encode_answer_section,
     encode_forward_section,

@@ -6,7 +6,7 @@ import functools
 import json
 from typing import ClassVar
 
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.gate import plain_http
 from tests.gate.sites import GUEST, HOST
 from tests.gate.way import CLOSED, DEPTH, READS, Caller, Refused, Way, push

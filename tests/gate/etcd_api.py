@@ -11,8 +11,8 @@ from typing import ClassVar
 from wsproto import ConnectionType, WSConnection, events
 from wsproto.utilities import RemoteProtocolError
 
-from quorate.bench.etcd_api.requests import fields_of
-from quorate.router.grpc.status import Status
+from quorate.bench.verify.etcd_api.requests import fields_of
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.gate import grpc_api, plain_http
 from tests.gate.sites import HOST, SHOP
 from tests.gate.way import CLOSED, DEPTH, READS, WATCHES, Caller, Refused, Way, closing_is_refusal, push

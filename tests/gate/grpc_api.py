@@ -9,7 +9,7 @@ from typing import ClassVar
 
 import cbor2
 
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.gate.sites import HOST, KEY, SHOP, barrier_of
 from tests.gate.way import DEPTH, READS, Caller, Refused, Way, closing_is_refusal, push
 from tests.helpers.grpcclient import GrpcClient, prefixed

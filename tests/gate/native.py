@@ -10,7 +10,7 @@ from typing import ClassVar
 import cbor2
 
 import quorate
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.compat import small_client as small
 from tests.gate.sites import KEY, barrier_of
 from tests.gate.way import CLOSED, DEPTH, READS, WATCHES, Caller, Refused, Way, closing_is_refusal, push

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.ops.nodes import issuing
 from quorate.ops.nodes.new_tokens import new_token
 from tests.helpers.databases import a_server

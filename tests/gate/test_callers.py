@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.gate.sites import BUSY, FILLER, FULL, GUEST, MEMBER, OTHER, SHOP
 from tests.gate.table import COLUMNS, ENDINGS, QUOTAS, rule, way_of
 from tests.gate.way import CLOSED, Caller, Refused

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.shards.process.config import NodeConfig
+from quorate.shards.runtime.process.config import NodeConfig
 from tests.gate.sites import Pair, Standby, listening_ports
 from tests.gate.table import COLUMNS, NO_COLUMN, NOT_APPLICABLE, QUICK, Cell
 

@@ -10,7 +10,7 @@ from typing import ClassVar
 
 import h2.exceptions
 
-from quorate.router.grpc.status import Status
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.gate.sites import HOST, KEY, MEMBER, SHOP, barrier_of
 from tests.helpers.waiting import GUARD_S
 

@@ -11,7 +11,16 @@ from typing import Any, Final
 
 from hdrh.histogram import HdrHistogram
 
-from quorate.bench.runs.results import Cost, Failed, Load, MachineInfo, Measurement, Run, Shape, SubjectInfo
+from quorate.bench.load.runs.results import (
+    Cost,
+    Failed,
+    Load,
+    MachineInfo,
+    Measurement,
+    Run,
+    Shape,
+    SubjectInfo,
+)
 
 MACHINE: Final = MachineInfo(
     cpu="Made-up 3000 at 2.4 GHz", cores=2, memory_gb=24.0, system="Linux 6.18", python="3.11.7",

@@ -3,22 +3,22 @@
 
 from __future__ import annotations
 
-from quorate.bench.world.disk import Disk
+from quorate.bench.verify.world.disk import Disk
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.engine import Engine
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.system.records import (
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.system.records import (
     admit_record,
     create_group_record,
     level_record,
     place_record,
     setting_record,
 )
-from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole, Setting
+from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole, Setting
 from tests.helpers.by_snapshot import GROUP, Engines
 
 NEW = ReplicaId(0)

@@ -32,9 +32,9 @@ from quorate.primitives.wire.records import (
     encode_query,
     encode_register,
 )
-from quorate.shards.ports.requests import Origin
-from quorate.shards.system.records import begin_move_record, level_record
-from quorate.shards.system.state import ClusterState
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.system.records import begin_move_record, level_record
+from quorate.shards.replica.system.state import ClusterState
 from tests.helpers.by_snapshot import Engines
 
 A, B = GroupId(1), GroupId(2)

@@ -6,16 +6,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from quorate.bench.world.disk import Disk, SimStore
+from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import Register, encode_register
 from quorate.raftgroup.types import Config
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.access.audit import Caller
+from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.system.placement import Founding
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.system.placement import Founding
 
 GROUP = GroupId(1)
 NODES = (1, 2, 3)

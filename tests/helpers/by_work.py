@@ -7,13 +7,13 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
-from quorate.bench.world.disk import Disk, SimStore
+from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
-from quorate.shards.messages.wire import RAFT_BYTES, SectionKind, sections
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.system.placement import Founding
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, sections
+from quorate.shards.replica.system.placement import Founding
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
 NETWORK_MS = 0.3

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from quorate.bench.checker.check import Verdict, check
-from quorate.bench.checker.record import History, Recorder, parse
+from quorate.bench.verify.checker.check import Verdict, check
+from quorate.bench.verify.checker.record import History, Recorder, parse
 
 UNKNOWN = "unknown outcome"
 

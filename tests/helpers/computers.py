@@ -7,7 +7,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port, kill_and_wait
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -7,8 +7,8 @@ import itertools
 
 import pytest
 
-from quorate.bench.postgres.processes import Processes
-from quorate.bench.postgres.server import MISSING, Postgres, programs
+from quorate.bench.verify.postgres.processes import Processes
+from quorate.bench.verify.postgres.server import MISSING, Postgres, programs
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import wait_until
 

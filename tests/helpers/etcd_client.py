@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.bench.etcd_api.client import Connection, Stream
-from quorate.bench.etcd_api.requests import fields_of
-from quorate.shards.etcd.wire.messages import Fields, encode
+from quorate.bench.verify.etcd_api.client import Connection, Stream
+from quorate.bench.verify.etcd_api.requests import fields_of
+from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 
 PATHS = {
     "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",

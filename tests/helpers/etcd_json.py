@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.shards.etcd.wire.json_messages import JsonReader
+from quorate.shards.frontends.etcd.wire.json_messages import JsonReader
 
 
 def read_messages(kind: str, body: bytes, piece: int = 1 << 30) -> list[bytes]:

@@ -8,19 +8,19 @@ from typing import Any
 
 import trio
 
-from quorate.router.grpc.connection import Call
-from quorate.router.grpc.status import Status
 from quorate.router.links.poller import SystemPoller
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.etcd.serving.dialect import ETCD
-from quorate.shards.etcd.serving.json_calls import JsonCalls
-from quorate.shards.gate.connection_limits import GREETING_S, ClientLimits
-from quorate.shards.gate.door import Door
-from quorate.shards.gate.gate import Gate
-from quorate.shards.serving.calls import Failure, Peer
-from quorate.shards.serving.link import Direct, Link
-from quorate.shards.serving.methods import Exchange, Streaming, Unary
-from quorate.shards.serving.port import Port
+from quorate.shards.frontends.etcd.serving.dialect import ETCD
+from quorate.shards.frontends.etcd.serving.json_calls import JsonCalls
+from quorate.shards.frontends.gate.connection_limits import GREETING_S, ClientLimits
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.grpc.link import Direct, Link
+from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
+from quorate.shards.frontends.grpc.port import Port
+from quorate.shards.frontends.grpc.wire.connection import Call
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.grpcclient import GrpcClient, Reply
 from tests.helpers.waiting import GUARD_S
 

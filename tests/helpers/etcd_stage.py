@@ -23,13 +23,13 @@ from quorate.primitives.types.etcd.wire import (
 )
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.records import U32
-from quorate.shards.etcd.crowd import Crowd
-from quorate.shards.etcd.space import REQUEST_S, Found, State
-from quorate.shards.etcd.watching.feed import Feed
-from quorate.shards.etcd.watching.watches import serve_watches
-from quorate.shards.etcd.wire.messages import Message, decode, encode
-from quorate.shards.etcd.wire.refusals import TIMED_OUT, refusal
-from quorate.shards.serving.methods import Drain
+from quorate.shards.frontends.etcd.client_limits import Crowd
+from quorate.shards.frontends.etcd.space import REQUEST_S, Found, State
+from quorate.shards.frontends.etcd.watching.feed import Feed
+from quorate.shards.frontends.etcd.watching.watches import serve_watches
+from quorate.shards.frontends.etcd.wire.messages import Message, decode, encode
+from quorate.shards.frontends.etcd.wire.refusals import TIMED_OUT, refusal
+from quorate.shards.frontends.grpc.methods import Drain
 
 PROGRESS_S = 100.0
 """The interval of progress notices."""

@@ -64,7 +64,7 @@ trio.run(main)
 """
 REMOVED: Final = """\
 from pathlib import Path
-from quorate.shards.store.directory import StoreDirectory
+from quorate.shards.storage.store.directory import StoreDirectory
 
 directory = StoreDirectory.open(Path("/var/lib/quorate"), "n1")
 directory.mark_removed("n1 was removed")

@@ -22,8 +22,8 @@ from typing import Any, Final
 import trio
 from sortedcontainers import SortedDict
 
-from quorate.bench.workloads.machine import Tally
-from quorate.bench.world.image import scan_rows
+from quorate.bench.verify.workloads.machine import Tally
+from quorate.bench.verify.world.image import scan_rows
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
 from quorate.primitives.host.catalog import CatalogMachine, CatalogOp, create_arguments, decode_found

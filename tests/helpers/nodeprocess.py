@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from quorate.bench.nodes import cluster
-from quorate.bench.nodes.process import START_SECONDS, NodeProcess
+from quorate.bench.harness.nodes import cluster
+from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
 from tests.helpers.devprocess import free_port, quorate
 
 

@@ -10,8 +10,8 @@ from functools import partial
 
 import trio
 
-from quorate.bench.streams.clients import ClientProcess
-from quorate.bench.streams.run import Setting, World
+from quorate.bench.verify.streams.clients import ClientProcess
+from quorate.bench.verify.streams.run import Setting, World
 from quorate.router.client.client import Client
 from quorate.router.client.openers import Openers
 

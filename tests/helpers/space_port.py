@@ -12,7 +12,7 @@ from quorate.primitives.types.etcd.handle import Etcd
 from quorate.primitives.types.etcd.wire import EtcdPut
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.settings import SessionSettings
-from quorate.shards.etcd.space import KeySpace
+from quorate.shards.frontends.etcd.space import KeySpace
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

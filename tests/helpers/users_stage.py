@@ -20,9 +20,9 @@ from quorate.primitives.wire.records import (
     encode_register,
 )
 from quorate.router.wire.frames import HEADER_BYTES, decode_control, encode_control
-from quorate.shards.access.audit import Caller
-from quorate.shards.system.access import ANY_TYPE, EVERYTHING, Grant, Right, Token
-from quorate.shards.system.records import role_record, switch_record, user_record
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.replica.system.access import ANY_TYPE, EVERYTHING, Grant, Right, Token
+from quorate.shards.replica.system.records import role_record, switch_record, user_record
 from tests.fuzz.asking import GROUP, ID, Asking
 
 READ, WRITE, ADMIN = Right.READ, Right.WRITE, Right.ADMIN

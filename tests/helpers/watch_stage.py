@@ -35,12 +35,12 @@ from quorate.router.wire.watchframes import (
     decode_watermarks,
     encode_watch,
 )
-from quorate.shards.access.audit import Caller
-from quorate.shards.group.admission import PartitionTable
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.ports.requests import Origin
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.watches.node_watches import NodeWatches
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.watches.node_watches import NodeWatches
+from quorate.shards.replica.group.admission import PartitionTable
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.outbox import Outbox
 from tests.helpers.local_group import EPOCH, Group, MemoryRows, Session, create
 
 GROUP: Final = GroupId(1)

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.bench.postgres.server import MISSING, OWNER, Postgres, programs
+from quorate.bench.verify.postgres.server import MISSING, OWNER, Postgres, programs
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import ROOT
 from tests.kubernetes.kubelet import Computer

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from google.protobuf import message_factory
 
-from quorate.shards.api.messages import describe
+from quorate.shards.frontends.api.messages import describe
 from tests.helpers.devprocess import environment
 from tests.helpers.grpcclient import GrpcClient
 from tests.helpers.waiting import GUARD_S

@@ -7,8 +7,8 @@ from itertools import product
 
 import pytest
 
-from quorate.bench.checker.check import check
-from quorate.bench.checker.record import parse
+from quorate.bench.verify.checker.check import check
+from quorate.bench.verify.checker.record import parse
 from tests.helpers.chance import SEED, setting
 from tests.languages.histories.callers import Episode
 from tests.languages.histories.faults import VICTIMS, stage

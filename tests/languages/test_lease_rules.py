@@ -15,10 +15,10 @@ from tests.languages.api import Api, clock, proxy
 pytestmark = pytest.mark.cluster
 TIMEOUT_S = 4.25
 """No other session has it."""
-PLANTED = "import math\nfrom quorate.shards.api.sessions import Session as S, trio\n"
+PLANTED = "import math\nfrom quorate.shards.frontends.api.sessions import Session as S, trio\n"
 BROKEN = {
     "stream_breaks": """
-from quorate.shards.api.service import Service
+from quorate.shards.frontends.api.service import Service
 async def closing(self, exchange, keep=Service._open):
     try:
         await keep(self, exchange)

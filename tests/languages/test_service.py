@@ -13,9 +13,9 @@ import pytest
 import quorate.blocking
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
-from quorate.router.grpc.status import Status
-from quorate.shards.api.messages import encode
-from quorate.shards.api.watches import STALL_S, STALLED_MAX
+from quorate.shards.frontends.api.messages import encode
+from quorate.shards.frontends.api.watches import STALL_S, STALLED_MAX
+from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -244,7 +244,7 @@ def test_a_watch_of_a_missing_name_can_continue_before_its_creation(api, python,
 
 
 def test_streams_beyond_the_limit_are_refused_until_one_ends(node):
-    planted = "import quorate.shards.api.service as it; it.STREAMS_MAX = 2"
+    planted = "import quorate.shards.frontends.api.service as it; it.STREAMS_MAX = 2"
     with proxy(node.url, planted) as process, Api(process.address) as api:
         take, watch = api.open().begin("Queue.Take", "limit"), api.begin("Map.Watch", "limited")
         next(watch)

@@ -16,7 +16,7 @@ from quorate.router.blocking.generator import Unsupported
 from quorate.router.languages.generator.__main__ import files
 from quorate.router.languages.generator.specification import number
 from quorate.router.languages.schema import Field, load
-from quorate.shards.api.messages import describe
+from quorate.shards.frontends.api.messages import describe
 from tests.etcd.installing import INSTALLED
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S

@@ -1,4 +1,4 @@
-"""Planted bugs in a cluster on a database. The rules are those of ``shards/database/__init__.py``.
+"""Planted bugs in a cluster on a database. The rules are those of ``shards/storage/database/__init__.py``.
 
 PostgreSQL keeps rules 1 and 7 together with the processes. Bugs in its part are planted in its model.
 """
@@ -10,14 +10,14 @@ import textwrap
 from dataclasses import replace
 from typing import Any
 
-from quorate.bench.world.database import process
-from quorate.bench.world.database.server import Server
-from quorate.shards.database import journal, steps
-from quorate.shards.database.follower import Follower
-from quorate.shards.database.roles import Roles, engine_settings
-from quorate.shards.database.shipping import ShippingStore
-from quorate.shards.database.writer import Writer
-from quorate.shards.store import store_writer
+from quorate.bench.verify.world.database import process
+from quorate.bench.verify.world.database.server import Server
+from quorate.shards.storage.database import journal, steps
+from quorate.shards.storage.database.follower import Follower
+from quorate.shards.storage.database.roles import Roles, engine_settings
+from quorate.shards.storage.database.shipping import ShippingStore
+from quorate.shards.storage.database.writer import Writer
+from quorate.shards.storage.store import store_writer
 from tests.mutations.registry import Patch, mutation, swap
 
 _CALM = ("database-calm",)

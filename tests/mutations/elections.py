@@ -8,7 +8,7 @@ from quorate.raftgroup import election, leading
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Ready, Role, Term
-from quorate.shards.store.store_writer import StoreWriter
+from quorate.shards.storage.store.store_writer import StoreWriter
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import CONSENSUS, ENGINE
 

@@ -11,9 +11,9 @@ from quorate.router.session.connections import Outgoing
 from quorate.router.session.reads import GroupReads
 from quorate.router.session.streams import WatchStream
 from quorate.router.wire.watchframes import Watermark, WireEvent
-from quorate.shards.group.follower_reads import FollowerReads
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.watches import group_watches as streams
+from quorate.shards.engine.watches import group_watches as streams
+from quorate.shards.replica.group.follower_reads import FollowerReads
+from quorate.shards.replica.messages.outbox import Outbox
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import READS, WATCHES
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.primitives.host import requests
-from quorate.shards.balancing import balancer
-from quorate.shards.system import levels
+from quorate.shards.engine.balancing import balancer
+from quorate.shards.replica.system import levels
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import RELEASES
 

@@ -29,7 +29,7 @@ from quorate.primitives.types.value import machine as value_machine
 from quorate.primitives.types.work_queue import machine as workops
 from quorate.primitives.types.work_queue.machine import WorkQueueMachine
 from quorate.primitives.wire.records import U64
-from quorate.shards.jobs.deletions import Deletions
+from quorate.shards.engine.jobs.deletions import Deletions
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import MACHINES
 

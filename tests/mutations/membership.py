@@ -9,10 +9,10 @@ from quorate.raftgroup.membership import leave_joint
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import Index, Membership, ReplicaId
+from quorate.shards.engine.jobs import member_steps as steps
 from quorate.shards.engine.replicas import Replicas
-from quorate.shards.jobs import member_steps as steps
-from quorate.shards.ports.store import ReplicaIdentity
-from quorate.shards.system.state import PlacedReplica
+from quorate.shards.replica.interfaces.store import ReplicaIdentity
+from quorate.shards.replica.system.state import PlacedReplica
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import MEMBERS
 

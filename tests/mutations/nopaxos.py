@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from quorate.raftgroup.nopaxos import sequencing, state, syncing, views
 from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, Member, State
 from quorate.raftgroup.types import NOBODY, Entry, EntryKind, Index, Message, ReplicaId
-from quorate.shards.group.proposals import Waiters
+from quorate.shards.replica.group.proposals import Waiters
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import NOPAXOS
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from typing import Final
 
-from quorate.bench.world.run import VIOLATIONS
+from quorate.bench.verify.world.run import VIOLATIONS
 from tests.mutations.bugs import MUTATIONS, planted
 from tests.mutations.suites import SUITES, Seeds
 

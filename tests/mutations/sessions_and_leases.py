@@ -12,16 +12,16 @@ from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.wire.records import Command, Register, encode_answer
 from quorate.raftgroup.types import Index, Term
 from quorate.router.session.leases import LeaseClock
-from quorate.shards.group import applying
-from quorate.shards.group.follower_reads import FollowerReads
-from quorate.shards.group.leases import LeaderLeases
-from quorate.shards.group.linearizable_reads import LeaseCheck
-from quorate.shards.group.proposals import Waiters
-from quorate.shards.group.reads import Reads
-from quorate.shards.messages.forwarding import Forwarding
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.peers.link import PeerLink
-from quorate.shards.ports.requests import ProposedEntry
+from quorate.shards.replica.group import applying
+from quorate.shards.replica.group.follower_reads import FollowerReads
+from quorate.shards.replica.group.leases import LeaderLeases
+from quorate.shards.replica.group.linearizable_reads import LeaseCheck
+from quorate.shards.replica.group.proposals import Waiters
+from quorate.shards.replica.group.reads import Reads
+from quorate.shards.replica.interfaces.requests import ProposedEntry
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.runtime.peers.link import PeerLink
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import BOOTS, LEASES, SESSIONS
 

@@ -13,7 +13,7 @@ from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.wire.records import Command, Move, MoveState, decode_slots, encode_slots
 from quorate.router.session.cluster import ClusterUpdates
-from quorate.shards.jobs.outgoing_moves import OutgoingMove, Phase
+from quorate.shards.engine.jobs.outgoing_moves import OutgoingMove, Phase
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import MOVES, SESSIONS
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from quorate.bench.world.disk import SimBatch
+from quorate.bench.verify.world.disk import SimBatch
 from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.tables import BufferedTable
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.raftgroup.types import Entry, Index, Membership, Term
-from quorate.shards.group.applying import Applying, StateSink
-from quorate.shards.group.group_driver import GroupDriver
-from quorate.shards.ports.store import Batch
-from quorate.shards.snapshots.receiving import IncomingSnapshot
-from quorate.shards.snapshots.sending import OutgoingSnapshot
-from quorate.shards.store.batch import STATE_RANGE, RocksBatch
-from quorate.shards.store.rocks import RocksStore
-from quorate.shards.store.syncer import SyncThread
+from quorate.shards.engine.snapshots.receiving import IncomingSnapshot
+from quorate.shards.engine.snapshots.sending import OutgoingSnapshot
+from quorate.shards.replica.group.applying import Applying, StateSink
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.store import Batch
+from quorate.shards.storage.store.batch import STATE_RANGE, RocksBatch
+from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.syncer import SyncThread
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import SNAPSHOTS, STORE
 

@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.bench.world.outcomes import judge
-from quorate.bench.world.run import Setting, run_seed
+from quorate.bench.verify.world.outcomes import judge
+from quorate.bench.verify.world.run import Setting, run_seed
 from tests.simulation.bare_replicas import run_bare
 
 ROOT: Final = Path(__file__).parents[2]

@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from quorate.router.client.client import Client, attach
-from quorate.shards.system.computers import computer_of, process_name, suffix_of
+from quorate.shards.replica.system.hosts import computer_of, process_name, suffix_of
 from tests.operators.site import CLIENT_PORT, Host, Ran, Site
 
 START_S: Final = 20.0

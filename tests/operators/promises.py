@@ -11,7 +11,7 @@ import trio
 
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.admin import retry_refused
-from quorate.shards.system.computers import computer_of
+from quorate.shards.replica.system.hosts import computer_of
 from tests.operators.hosts import Hosts
 from tests.operators.site import Broken
 

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import trio
 
-from quorate.bench.runs.scratch import CODE, environment
-from quorate.ops.nodes.computer import directory_of
+from quorate.bench.load.runs.scratch import CODE, environment
+from quorate.ops.nodes.host_processes import directory_of
 from tests.operators.site import CLIENT_PORT, PEER_PORT, Broken, Host, Ran, run_here
 
 STOP_S: Final = 30.0

@@ -13,12 +13,12 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from quorate.bench.streams.run import logged
-from quorate.bench.streams.schedule import TrioHeap, run_decided
-from quorate.bench.world.clock import Seed, Trace
+from quorate.bench.verify.streams.run import logged
+from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
+from quorate.bench.verify.world.clock import Seed, Trace
 from quorate.ops.cli.exits import leaf
-from quorate.shards.system.computers import computer_of
-from quorate.shards.system.orderings import NOPAXOS, RAFT
+from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 from tests.operators import advice
 from tests.operators.hosts import Hosts
 from tests.operators.promises import Writes, check_placement, check_stop

@@ -15,19 +15,19 @@ from typing import Any, Final, cast
 
 import trio
 
-from quorate.bench.streams.boots import Boot, Record, SimPlatform
-from quorate.bench.streams.internet import Internet
-from quorate.bench.streams.schedule import TrioHeap
-from quorate.bench.world.clock import Clock, Seed, Trace
-from quorate.bench.world.disk import Disk
-from quorate.bench.world.target import QUICK_SYNC_MS
+from quorate.bench.verify.streams.boots import Boot, Record, SimPlatform
+from quorate.bench.verify.streams.internet import Internet
+from quorate.bench.verify.streams.schedule import TrioHeap
+from quorate.bench.verify.world.clock import Clock, Seed, Trace
+from quorate.bench.verify.world.disk import Disk
+from quorate.bench.verify.world.target import QUICK_SYNC_MS
 from quorate.ops.cli.common import Common, Identity
-from quorate.ops.nodes.computer import directory_of
+from quorate.ops.nodes.host_processes import directory_of
 from quorate.router.addresses import split_address
 from quorate.router.links.link import ByteLink, SocketLink
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.process.config import NodeConfig, StartError
-from quorate.shards.system.computers import NAME_TAKEN, process_name
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.system.hosts import NAME_TAKEN, process_name
+from quorate.shards.runtime.process.config import NodeConfig, StartError
 from tests.operators.site import CLIENT_PORT, PEER_PORT, Host, Ran, run_here
 
 PROCESSES_MAX: Final = 3

@@ -5,9 +5,9 @@ import os
 
 import psycopg
 
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import Record, finish
-from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import Record, finish
+from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import new_schema
 from tests.helpers.waiting import GUARD_S
 

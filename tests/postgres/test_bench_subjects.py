@@ -8,10 +8,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorate.bench.peers import postgres_subjects
-from quorate.bench.peers.postgres_subjects import CALLERS_MAX, ON_POSTGRES, POSTGRES_WORKLOADS
-from quorate.bench.postgres.server import VARIABLE
-from quorate.bench.runs.results import Load, Shape, read
+from quorate.bench.load.peers import postgres_subjects
+from quorate.bench.load.peers.postgres_subjects import CALLERS_MAX, ON_POSTGRES, POSTGRES_WORKLOADS
+from quorate.bench.load.runs.results import Load, Shape, read
+from quorate.bench.verify.postgres.server import VARIABLE
 from tests.helpers.devprocess import environment, quorate
 from tests.helpers.waiting import GUARD_S
 

@@ -9,13 +9,13 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.bench.postgres.server import OWNER, PASSWORD, url_of
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD, url_of
 from quorate.ops.cli import app
 from quorate.ops.nodes import database_trial
 from quorate.ops.nodes.database_fitness import Commits, Database, Receiver, judge
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import Record, finish
-from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import Record, finish
+from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import environment, free_port, program
 from tests.helpers.waiting import GUARD_S, wait_until

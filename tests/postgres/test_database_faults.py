@@ -10,9 +10,9 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 
 import quorate.blocking
-from quorate.bench.postgres.relay import Relay
-from quorate.bench.postgres.server import url_of
-from quorate.bench.postgres.site import replica_of
+from quorate.bench.verify.postgres.relay import Relay
+from quorate.bench.verify.postgres.server import url_of
+from quorate.bench.verify.postgres.site import replica_of
 from tests.compat.small_client import MAP_TYPE, SmallClient
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port

@@ -9,11 +9,11 @@ from contextlib import closing
 import pytest
 
 import quorate.blocking
-from quorate.bench.postgres import pooler
-from quorate.bench.postgres.relay import Relay
-from quorate.bench.postgres.server import OWNER, PASSWORD, unprivileged, url_of
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import JournalError, Refused
+from quorate.bench.verify.postgres import pooler
+from quorate.bench.verify.postgres.relay import Relay
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD, unprivileged, url_of
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import JournalError, Refused
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -13,7 +13,7 @@ import anyio.from_thread
 import pytest
 
 import quorate.blocking
-from quorate.bench.postgres.server import OWNER, PASSWORD, unprivileged
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD, unprivileged
 from quorate.ops.kubernetes.api import Api
 from quorate.ops.kubernetes.controller import Controller
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects

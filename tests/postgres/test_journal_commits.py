@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from quorate.ops.nodes.issuing import create_ca, create_node
-from quorate.shards.database.journal import JournalError, Refused
+from quorate.shards.storage.database.journal import JournalError, Refused
 from tests.helpers.databases import a_server
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import Journals

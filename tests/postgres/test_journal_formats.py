@@ -10,9 +10,9 @@ import pytest
 import trio
 
 import quorate
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import FORMAT, finish, objection
-from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import FORMAT, finish, objection
+from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.compat import everything, types_of_level_3
 from tests.fixtures.make_journal import LARGE, OPTIONS
 from tests.helpers.databases import a_cluster
@@ -71,7 +71,7 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
 def test_the_dump_of_todays_format_has_todays_functions():
     """A schema keeps the functions that it was created with. So a change of them needs a new ``FORMAT`` and a
     migration once the format is released; before that, run ``tests.fixtures.make_journal``."""
-    schema = resources.files("quorate.shards.database").joinpath("schema.sql").read_text()
+    schema = resources.files("quorate.shards.storage.database").joinpath("schema.sql").read_text()
     bodies, dump = re.findall(r"(?s)\$\$(.*?)\$\$", schema), dump_of(FORMAT)
     assert bodies
     assert [body for body in bodies if body not in dump] == []

@@ -8,10 +8,10 @@ from contextlib import closing, suppress
 import pytest
 
 import quorate.blocking
-from quorate.bench.postgres.neighbours import Neighbours
-from quorate.bench.postgres.server import OWNER, PASSWORD
-from quorate.bench.postgres.writing import Writes, check_cluster
-from quorate.shards.database.journal import FORMAT, JournalError, Refused, finish
+from quorate.bench.verify.postgres.neighbours import Neighbours
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD
+from quorate.bench.verify.postgres.writing import Writes, check_cluster
+from quorate.shards.storage.database.journal import FORMAT, JournalError, Refused, finish
 from tests.compat.former import ON_DATABASE, take_former_release
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster, a_server

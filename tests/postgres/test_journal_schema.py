@@ -6,9 +6,9 @@ from contextlib import closing, suppress
 
 import pytest
 
-from quorate.bench.postgres.relay import Relay
-from quorate.bench.postgres.server import url_of
-from quorate.shards.database.journal import Incompatible, JournalError, Report, finish
+from quorate.bench.verify.postgres.relay import Relay
+from quorate.bench.verify.postgres.server import url_of
+from quorate.shards.storage.database.journal import Incompatible, JournalError, Report, finish
 from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import CLUSTER, Journals

@@ -12,9 +12,9 @@ from urllib.parse import quote
 import pytest
 
 from quorate.ops.cli import app
-from quorate.shards.database.connection import Connection
-from quorate.shards.database.journal import JournalError
-from quorate.shards.database.url import BadUrl, parse_url
+from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.journal import JournalError
+from quorate.shards.storage.database.url import BadUrl, parse_url
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment, free_port

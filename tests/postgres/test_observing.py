@@ -13,8 +13,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.postgres.server import OWNER, PASSWORD
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD
 from quorate.ops.cli import app
 from quorate.primitives.errors import ProtocolError
 from quorate.router.client.client import connect
@@ -23,7 +23,7 @@ from tests.helpers.databases import a_cluster, a_server, new_schema
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.postgres.test_restores import DiskSnapshot, next_token
-from tests.unit.shards.monitoring.test_monitoring import ROW
+from tests.unit.shards.frontends.monitoring.test_monitoring import ROW
 
 pytestmark = pytest.mark.cluster
 EVIL = "<img src=x onerror=document.title=1>\x1b[2J"

@@ -3,13 +3,13 @@
 import pytest
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.postgres.server import OWNER, PASSWORD
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD
 from quorate.ops.cli import app
 from quorate.primitives.levels import LEVEL
-from quorate.shards.database import steps
-from quorate.shards.database.journal import FORMAT
-from quorate.shards.database.url import BadUrl, parse_url
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.journal import FORMAT
+from quorate.shards.storage.database.url import BadUrl, parse_url
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.nodeprocess import refused

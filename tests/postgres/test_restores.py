@@ -8,8 +8,8 @@ import pytest
 
 import quorate.blocking
 import quorate.testing
-from quorate.bench.nodes.process import NodeProcess
-from quorate.bench.workloads.machine import Tally
+from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.verify.workloads.machine import Tally
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -9,9 +9,9 @@ from functools import partial
 import pytest
 
 import quorate.blocking
-from quorate.bench.postgres.relay import Relay
-from quorate.bench.postgres.server import url_of
-from quorate.bench.workloads.machine import Tally
+from quorate.bench.verify.postgres.relay import Relay
+from quorate.bench.verify.postgres.server import url_of
+from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind

@@ -3,7 +3,7 @@
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.bench.postgres.server import OWNER
+from quorate.bench.verify.postgres.server import OWNER
 from tests.helpers.databases import a_server, new_schema
 from tests.postgres import journals
 

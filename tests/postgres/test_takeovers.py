@@ -86,7 +86,7 @@ def test_a_killed_process_leaves_no_temporary_cache_behind_for_good(cluster, tmp
 def test_a_node_without_a_database_loads_none_of_it():
     program = (
         "import sys, quorate.ops.commands.cluster.start, quorate.ops.nodes.serve, "
-        "quorate.shards.monitoring.http_port; "
+        "quorate.shards.frontends.monitoring.http_port; "
         "print([name for name in sys.modules if 'psycopg' in name or 'shards.database' in name])"
     )
     done = subprocess.run(

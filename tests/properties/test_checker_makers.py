@@ -7,10 +7,10 @@ from random import Random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.bench.checker.calls import Call
-from quorate.bench.checker.events import Change, Event, change_of
-from quorate.bench.checker.makers import conflict
-from quorate.bench.checker.objects import place
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.events import Change, Event, change_of
+from quorate.bench.verify.checker.makers import conflict
+from quorate.bench.verify.checker.objects import place
 
 NEVER = 1 << 62
 

@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.bench.checker.calls import Call
-from quorate.bench.checker.check import VALID, VIOLATION, check
-from quorate.bench.checker.kinds import KINDS, OPERATIONS
-from quorate.bench.checker.moves import State
-from quorate.bench.checker.record import History
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.check import VALID, VIOLATION, check
+from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
+from quorate.bench.verify.checker.moves import State
+from quorate.bench.verify.checker.record import History
 
 KEYS: Final = ("a", "b")
 WHOLE: Final = {kind.name: kind.whole for kind in KINDS.values() if kind.whole}

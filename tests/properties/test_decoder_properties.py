@@ -34,7 +34,7 @@ from quorate.router.wire.frames import (
     decode_requests,
     encode_requests,
 )
-from quorate.shards.messages import log_record, wire
+from quorate.shards.replica.messages import log_record, wire
 
 
 def number(bits):

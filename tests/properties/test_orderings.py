@@ -20,9 +20,9 @@ from quorate.raftgroup.types import (
     MessageKind,
     Role,
 )
-from quorate.shards.jobs.member_steps import is_as_placed, next_membership
-from quorate.shards.system.orderings import NOPAXOS, RAFT, open_replica
-from quorate.shards.system.state import PlacedReplica
+from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
+from quorate.shards.replica.system.orderings import NOPAXOS, RAFT, open_replica
+from quorate.shards.replica.system.state import PlacedReplica
 from tests.helpers.chance import TIMES
 
 CONFIG = Config(

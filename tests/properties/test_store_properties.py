@@ -14,17 +14,23 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
-from quorate.shards.ports.store import Batch, ReplicaIdentity, StateView, StoreDamaged, StoredReplica
-from quorate.shards.store.directory import StoreDirectory
-from quorate.shards.store.layout import (
+from quorate.shards.replica.interfaces.store import (
+    Batch,
+    ReplicaIdentity,
+    StateView,
+    StoreDamaged,
+    StoredReplica,
+)
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.layout import (
     decode_applied,
     decode_hard_state,
     encode_applied,
     hard_state_key,
     hard_state_row,
 )
-from quorate.shards.store.rocks import RocksStore
-from quorate.shards.store.wal import WalBatch, check_wal, read_wal, wal_files
+from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.wal import WalBatch, check_wal, read_wal, wal_files
 
 Logs = dict[GroupId, list[tuple[int, bytes]]]
 States = dict[GroupId, dict[bytes, bytes]]

@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from quorate.bench.world.clock import Heap, Seed, Trace
-from quorate.bench.world.computers import Computers
-from quorate.bench.world.disk import SimStore, SimSyncer
-from quorate.bench.world.faults import KINDS
-from quorate.bench.world.invariants import GroupChecks
-from quorate.bench.world.nemesis import Nemesis, Plan, draw_plan
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.disk import SimStore, SimSyncer
+from quorate.bench.verify.world.faults import KINDS
+from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.invariants import GroupChecks
+from quorate.bench.verify.world.nemesis import Nemesis, Plan, draw_plan
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import (
@@ -30,8 +30,8 @@ from quorate.raftgroup.types import (
     Role,
     Term,
 )
-from quorate.shards.ports.store import Batch, ReplicaIdentity, StoredReplica
-from quorate.shards.system.orderings import RAFT, open_replica
+from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, StoredReplica
+from quorate.shards.replica.system.orderings import RAFT, open_replica
 
 GROUP: Final = GroupId(1)
 TICK_MS: Final = 50

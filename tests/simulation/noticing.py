@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from quorate.bench.world.run import VIOLATIONS
+from quorate.bench.verify.world.run import VIOLATIONS
 
 
 def first_violation(run: Callable[[int], object], seeds: Iterable[int], saying: str = "") -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.world.seedfile import decode
+from quorate.bench.verify.world.seedfile import decode
 from quorate.primitives.errors import InvariantViolation
 from quorate.raftgroup import types as raft
 from tests.helpers.chance import TIMES

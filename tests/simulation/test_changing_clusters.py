@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from quorate.bench.world.faults import MOVES
-from quorate.bench.world.outcomes import play
-from quorate.bench.world.run import Setting, World
-from quorate.bench.world.target import Fault
+from quorate.bench.verify.world.faults import MOVES
+from quorate.bench.verify.world.outcomes import play
+from quorate.bench.verify.world.run import Setting, World
+from quorate.bench.verify.world.target import Fault
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.system.records import admit_record
-from quorate.shards.system.state import NodeState
+from quorate.shards.replica.system.records import admit_record
+from quorate.shards.replica.system.state import NodeState
 from tests.helpers.chance import TIMES
 
 FAULTS = ("crash", "isolate", "weather", "transfer_storm", "client")

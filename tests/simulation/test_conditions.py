@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.bench.world.outcomes import judge
-from quorate.bench.world.setting import Setting
+from quorate.bench.verify.world.outcomes import judge
+from quorate.bench.verify.world.setting import Setting
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from quorate.bench.world.clock import Heap
-from quorate.bench.world.database.server import Server
-from quorate.shards.database.journal import JournalError, Record, Report, finish
+from quorate.bench.verify.world.clock import Heap
+from quorate.bench.verify.world.database.server import Server
+from quorate.shards.storage.database.journal import JournalError, Record, Report, finish
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_server
 from tests.helpers.waiting import GUARD_S
@@ -32,8 +32,8 @@ def without_times(look):
 @pytest.mark.long("laboratory")
 def test_the_model_takes_keeps_and_frees_the_same_records_as_postgres():
     pytest.importorskip("psycopg")
-    from quorate.shards.database.connection import Connection
-    from quorate.shards.database.postgres import PostgresJournal
+    from quorate.shards.storage.database.connection import Connection
+    from quorate.shards.storage.database.postgres import PostgresJournal
 
     random, model, began, refused = Random(SEED), Server(Heap()), 1, 0
     with a_server() as server, closing(Connection(server.url, GUARD_S)) as connection:

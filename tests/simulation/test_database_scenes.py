@@ -7,14 +7,14 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from quorate.bench.world.clients import SimClient
-from quorate.bench.world.clock import Heap, Seed, Trace
-from quorate.bench.world.database.cluster import DatabaseCluster
-from quorate.bench.world.database.connection import Quality
-from quorate.bench.world.tasks import Task
+from quorate.bench.verify.world.clients import SimClient
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.database.cluster import DatabaseCluster
+from quorate.bench.verify.world.database.connection import Quality
+from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
-from quorate.shards.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
+from quorate.shards.storage.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
 
 PATIENCE_MS = 20_000
 TAKEOVER_MS = 2000

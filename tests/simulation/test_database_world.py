@@ -10,11 +10,11 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.bench.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS, POINTS
-from quorate.bench.world.outcomes import play
-from quorate.bench.world.seedfile import decode
-from quorate.bench.world.setting import Setting, repeat_command
-from quorate.bench.world.target import Fault
+from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS, POINTS
+from quorate.bench.verify.world.outcomes import play
+from quorate.bench.verify.world.seedfile import decode
+from quorate.bench.verify.world.setting import Setting, repeat_command
+from quorate.bench.verify.world.target import Fault
 from quorate.ops.cli.app import run
 from tests.helpers.chance import TIMES
 

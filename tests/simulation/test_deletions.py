@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.world.run import VIOLATIONS, Setting, run_seed
+from quorate.bench.verify.world.run import VIOLATIONS, Setting, run_seed
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation

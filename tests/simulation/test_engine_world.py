@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.world.run import VIOLATIONS, Setting, repeat_command, run_seed
-from quorate.bench.world.seedfile import decode
+from quorate.bench.verify.world.run import VIOLATIONS, Setting, repeat_command, run_seed
+from quorate.bench.verify.world.seedfile import decode
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation

@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.workloads.counter import CounterWorkload
-from quorate.bench.workloads.runtime import Runtime
-from quorate.bench.world.failpoints import POINTS
-from quorate.bench.world.faults import KINDS
-from quorate.bench.world.outcomes import play, play_many
-from quorate.bench.world.run import VIOLATIONS, Setting, World, run_seed
-from quorate.bench.world.seedfile import SeedFile
-from quorate.bench.world.setting import WORKLOADS, repeat_command, tolerated
-from quorate.bench.world.target import Fault
+from quorate.bench.verify.workloads.counter import CounterWorkload
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.world.failpoints import POINTS
+from quorate.bench.verify.world.faults import KINDS
+from quorate.bench.verify.world.outcomes import play, play_many
+from quorate.bench.verify.world.run import VIOLATIONS, Setting, World, run_seed
+from quorate.bench.verify.world.seedfile import SeedFile
+from quorate.bench.verify.world.setting import WORKLOADS, repeat_command, tolerated
+from quorate.bench.verify.world.target import Fault
 from quorate.ops.cli.app import product_version
 from quorate.primitives.types.counter.handle import Counter
 from quorate.router.client.openers import Openers

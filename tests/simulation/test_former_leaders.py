@@ -12,12 +12,12 @@ from typing import Any, Final, TypeVar
 
 import pytest
 
-from quorate.bench.workloads.lock import HELD
-from quorate.bench.world.clients import SimClient
-from quorate.bench.world.clock import Heap, Seed, Trace
-from quorate.bench.world.cluster import Cluster
-from quorate.bench.world.tasks import Task
-from quorate.bench.world.wires import Listener
+from quorate.bench.verify.workloads.lock import HELD
+from quorate.bench.verify.world.clients import SimClient
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.cluster import Cluster
+from quorate.bench.verify.world.tasks import Task
+from quorate.bench.verify.world.wires import Listener
 from quorate.primitives.wire.ids import GroupId, NodeId
 from tests.mutations.bugs import plant
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.world.outcomes import play
-from quorate.bench.world.run import Setting, run_seed
+from quorate.bench.verify.world.outcomes import play
+from quorate.bench.verify.world.run import Setting, run_seed
 from tests.mutations.bugs import planted
 from tests.simulation.noticing import first_violation
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.checker.check import check
-from quorate.bench.checker.record import parse
-from quorate.bench.world.run import World
-from quorate.bench.world.setting import Setting
+from quorate.bench.verify.checker.check import check
+from quorate.bench.verify.checker.record import parse
+from quorate.bench.verify.world.run import World
+from quorate.bench.verify.world.setting import Setting
 from tests.helpers.chance import TIMES
 
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.workloads.queue import QueueWorkload
-from quorate.bench.world.run import VIOLATIONS, Setting, run_seed
+from quorate.bench.verify.workloads.queue import QueueWorkload
+from quorate.bench.verify.world.run import VIOLATIONS, Setting, run_seed
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
 from quorate.primitives.wire.records import CommandBatch

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.workloads.histories import HistoryViolation
-from quorate.bench.world.clock import PPM
-from quorate.bench.world.computers import Computers
-from quorate.bench.world.run import VIOLATIONS, Setting, run_seed
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.world.clock import PPM
+from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.run import VIOLATIONS, Setting, run_seed
 from quorate.primitives.wire.ids import NodeId
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.world.outcomes import play
-from quorate.bench.world.run import Setting
-from quorate.bench.world.seedfile import SeedFile, SeedFileError, decode
-from quorate.bench.world.shrinking import shrink
-from quorate.bench.world.target import Fault
+from quorate.bench.verify.world.outcomes import play
+from quorate.bench.verify.world.run import Setting
+from quorate.bench.verify.world.seedfile import SeedFile, SeedFileError, decode
+from quorate.bench.verify.world.shrinking import shrink
+from quorate.bench.verify.world.target import Fault
 from quorate.ops.cli.app import run
 from quorate.primitives.types.lock.machine import LockMachine
 from tests.helpers.devprocess import ROOT

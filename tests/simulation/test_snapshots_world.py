@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from test_engine_world import noticed
 
-from quorate.bench.world.run import Setting, run_seed
+from quorate.bench.verify.world.run import Setting, run_seed
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 

@@ -8,17 +8,17 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.workloads.histories import HistoryViolation
-from quorate.bench.world.clock import Heap, Seed, Trace
-from quorate.bench.world.cluster import Cluster
-from quorate.bench.world.network import Endpoint, Network
-from quorate.bench.world.run import Setting, run_seed
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.cluster import Cluster
+from quorate.bench.verify.world.network import Endpoint, Network
+from quorate.bench.verify.world.run import Setting, run_seed
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId, SlotId
 from quorate.primitives.wire.records import Query, Read, Type
 from quorate.raftgroup.types import Index
-from quorate.shards.group.follower_reads import ROUND_MS
-from quorate.shards.ports.requests import Origin
+from quorate.shards.replica.group.follower_reads import ROUND_MS
+from quorate.shards.replica.interfaces.requests import Origin
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 

@@ -12,19 +12,19 @@ from dataclasses import replace
 import pytest
 import trio
 
-from quorate.bench.streams.__main__ import main
-from quorate.bench.streams.run import Setting, run_seed
-from quorate.bench.streams.schedule import TrioHeap, run_decided
-from quorate.bench.world.clock import Seed
-from quorate.bench.world.run import VIOLATIONS
-from quorate.bench.world.target import Fault
+from quorate.bench.verify.streams.__main__ import main
+from quorate.bench.verify.streams.run import Setting, run_seed
+from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
+from quorate.bench.verify.world.clock import Seed
+from quorate.bench.verify.world.run import VIOLATIONS
+from quorate.bench.verify.world.target import Fault
 from quorate.primitives.errors import InvariantViolation
 from quorate.router.links.link import SocketLink
 from quorate.router.session.core import SessionCore
 from quorate.router.session.pipelines import Pipeline
 from quorate.shards.node.driver import Driver
-from quorate.shards.peers.link import PeerLink
-from quorate.shards.peers.mux import Mux
+from quorate.shards.runtime.peers.link import PeerLink
+from quorate.shards.runtime.peers.mux import Mux
 from tests.helpers.chance import TIMES
 from tests.simulation.noticing import first_violation
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.world.outcomes import search
-from quorate.bench.world.run import World
-from quorate.bench.world.setting import Setting
+from quorate.bench.verify.world.outcomes import search
+from quorate.bench.verify.world.run import World
+from quorate.bench.verify.world.setting import Setting
 from tests.helpers.chance import TIMES
 
 

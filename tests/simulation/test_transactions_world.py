@@ -6,10 +6,10 @@ from collections import Counter
 
 import pytest
 
-from quorate.bench.workloads.transactions import TransactionWorkload
-from quorate.bench.world.outcomes import judge, play, search
-from quorate.bench.world.run import World
-from quorate.bench.world.setting import Setting
+from quorate.bench.verify.workloads.transactions import TransactionWorkload
+from quorate.bench.verify.world.outcomes import judge, play, search
+from quorate.bench.verify.world.run import World
+from quorate.bench.verify.world.setting import Setting
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.wire.records import Command, Type

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.workloads.histories import HistoryViolation
-from quorate.bench.world.run import Setting, run_seed
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.world.run import Setting, run_seed
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 

@@ -21,7 +21,7 @@ from quorate.raftgroup.types import (
     Role,
     Term,
 )
-from quorate.shards.system.orderings import open_replica
+from quorate.shards.replica.system.orderings import open_replica
 
 ROLES = {Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
          Role.LEADER: "leader"}

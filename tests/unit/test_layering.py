@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from quorate._former_paths import MOVED
+from quorate._former_paths import MOVED, PACKAGES
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 
@@ -29,19 +29,27 @@ BELOW: Final[dict[str, frozenset[str]]] = {
 }
 """The packages that each one may import, besides itself."""
 
-ROOMS: Final = (
-    "ports", "system", "telemetry", "messages", "group", "store", "snapshots", "access", "watches",
-    "balancing", "jobs", "admin", "engine", "process", "gate", "database", "peers", "monitoring", "serving",
-    "etcd", "api", "node", "offline",
-)
-"""The folders of ``shards``. Each one may import those before it."""
+ROOMS: Final = {
+    "shards": ("logs.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
+    "shards/replica": ("interfaces", "system", "telemetry", "messages", "group"),
+    "shards/storage": ("store", "database"),
+    "shards/engine": ("snapshots", "access", "watches", "balancing", "jobs", "admin", "*.py"),
+    "shards/runtime": ("process", "peers"),
+    "shards/frontends": ("gate", "native.py", "standby_relay.py", "monitoring", "grpc", "etcd", "api"),
+}
+"""Everything in these folders, in order. Each entry may import those before it."""
 
 CONFINED: Final = {
-    "cbor2": ("primitives/wire/codec.py",), "rocksdict": ("shards/store/rocks.py",),
-    "psycopg": ("shards/database/connection.py", "shards/database/primary.py", "shards/database/url.py"),
+    "cbor2": ("primitives/wire/codec.py",),
+    "rocksdict": ("shards/storage/store/rocks.py",),
+    "psycopg": (
+        "shards/storage/database/connection.py",
+        "shards/storage/database/primary.py",
+        "shards/storage/database/url.py",
+    ),
 }
 """Libraries that only these files may import."""
-APART: Final = frozenset({"bench/peers/pipeline.py", "bench/peers/postgres_load.py"})
+APART: Final = frozenset({"bench/load/peers/pipeline.py", "bench/load/peers/postgres_load.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
 
 WORLD: Final = frozenset({
@@ -51,13 +59,14 @@ WORLD: Final = frozenset({
 """What reaches the clock, the network, threads, logs or chance."""
 PURE: Final[dict[str, frozenset[str]]] = {
     "raftgroup/*": WORLD | {"anyio", "os", "datetime"},
-    **{f"shards/{room}/*": WORLD | {"anyio"} for room in ROOMS[: ROOMS.index("process")] if room != "store"},
+    "shards/replica/*": WORLD | {"anyio"},
+    "shards/engine/*": WORLD | {"anyio"},
     **{
-        f"shards/database/{name}.py": WORLD | {"anyio"}
+        f"shards/storage/database/{name}.py": WORLD | {"anyio"}
         for name in ("journal", "steps", "shipping", "writer", "follower", "roles")
     },
     "router/session/*": WORLD | {"anyio"},
-    "router/grpc/*": WORLD | {"anyio"},
+    "shards/frontends/grpc/wire/*": WORLD | {"anyio"},
     "primitives/*": WORLD,
 }
 """Files that do no input or output, and what they may therefore not import. ``random`` may be named where
@@ -139,14 +148,24 @@ def wrong_arrows(tree: Mapping[str, str]) -> list[str]:
     return sorted(set(wrong))
 
 
+def rank(path: str, folder: str) -> int | None:
+    """The place of a file's room in the order of ``folder``; None if the order lacks it."""
+    room = path.removeprefix(f"{folder}/").partition("/")[0]
+    return next((at for at, pattern in enumerate(ROOMS[folder]) if fnmatch(room, pattern)), None)
+
+
 def wrong_doors(tree: Mapping[str, str]) -> list[str]:
-    """Files of ``shards`` outside its rooms, and imports of rooms that come later."""
-    rooms = {path: path.split("/")[1] for path in tree if path.startswith("shards/")}
-    wrong = {path for path, room in rooms.items() if room not in (*ROOMS, "__init__.py")}
-    for found in imports(tree):
-        room, package = rooms.get(found.path), found.module.removeprefix("quorate.shards.").split(".")[0]
-        if room in ROOMS and package in ROOMS[ROOMS.index(room) + 1 :]:
-            wrong.add(f"{found.path}:{found.line}: {room} imports {package}")
+    """Files outside the rooms of their folder, and imports of rooms that come later."""
+    wrong = set()
+    arrows = [(found, file_of(found.module, tree) or "") for found in imports(tree)]
+    for folder in ROOMS:
+        inside = {path for path in tree if path.startswith(f"{folder}/")} - {f"{folder}/__init__.py"}
+        ranks = {path: rank(path, folder) for path in inside}
+        wrong |= {path for path in inside if ranks[path] is None}
+        for found, target in arrows:
+            own, other = ranks.get(found.path), ranks.get(target)
+            if own is not None and other is not None and other > own:
+                wrong.add(f"{found.path}:{found.line}: imports {ROOMS[folder][other]}")
     return sorted(wrong)
 
 
@@ -164,7 +183,8 @@ def impurities(tree: Mapping[str, str]) -> list[str]:
     wrong = []
     for found in imports(tree):
         for pattern, forbidden in PURE.items():
-            if not fnmatch(found.path, pattern) or found.top not in forbidden:
+            is_forbidden = found.top in forbidden or found.module == "quorate.shards.logs"
+            if not fnmatch(found.path, pattern) or not is_forbidden:
                 continue
             if found.top == "random" and found.typing_only:
                 continue
@@ -240,8 +260,10 @@ def test_rooms_of_a_node_import_only_those_before_them(project: dict[str, str]) 
     assert wrong_doors(project) == []
 
 
-def test_the_rooms_of_a_node_are_listed_in_their_order(project: dict[str, str]) -> None:
-    assert re.findall(r"^- ``(\w+)/``", project["shards/__init__.py"], re.MULTILINE) == list(ROOMS)
+@pytest.mark.parametrize("folder", ROOMS)
+def test_a_folder_lists_its_rooms_in_their_order(project: dict[str, str], folder: str) -> None:
+    listed = re.findall(r"^- ``(\w+)/``", project[f"{folder}/__init__.py"], re.MULTILINE)
+    assert listed == [room for room in ROOMS[folder] if not room.endswith(".py")]
 
 
 def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, str]) -> None:
@@ -264,7 +286,8 @@ def test_a_crossing_between_the_sides_is_found(path: str, source: str) -> None:
 
 
 def test_sources_use_no_former_path(project: dict[str, str]) -> None:
-    assert [found for found in imports(project) if found.module.removeprefix("quorate.") in MOVED] == []
+    former = MOVED | PACKAGES
+    assert [found for found in imports(project) if found.module.removeprefix("quorate.") in former] == []
 
 
 def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None:
@@ -324,10 +347,16 @@ def test_an_arrow_down_is_let_pass(path: str, source: str) -> None:
 
 def test_a_wrong_door_and_a_loose_file_are_found() -> None:
     tree = {
-        "shards/group/a.py": "from quorate.shards.engine import engine", "shards/loose.py": "",
-        "shards/engine/b.py": "import quorate.shards.group.a",
+        "shards/replica/group/a.py": "from quorate.shards.engine import b",
+        "shards/engine/b.py": "import quorate.shards.replica.group.a",
+        "shards/engine/jobs/c.py": "import quorate.shards.engine.b",
+        "shards/loose.py": "",
     }
-    assert wrong_doors(tree) == ["shards/group/a.py:1: group imports engine", "shards/loose.py"]
+    assert wrong_doors(tree) == [
+        "shards/engine/jobs/c.py:1: imports *.py",
+        "shards/loose.py",
+        "shards/replica/group/a.py:1: imports engine",
+    ]
 
 
 def test_a_stray_library_is_found() -> None:
@@ -343,7 +372,7 @@ def test_a_stray_library_is_found() -> None:
         ("raftgroup/a.py", "import trio"),
         ("raftgroup/a.py", "from time import monotonic"),
         ("shards/engine/engine.py", "import logging"),
-        ("shards/group/group_driver.py", "import random"),
+        ("shards/replica/group/group_driver.py", "import random"),
         ("router/session/leases.py", "if TYPE_CHECKING:\n    pass\nelse:\n    import random"),
         ("primitives/a.py", "def f():\n    import socket"),
     ],

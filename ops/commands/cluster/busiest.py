@@ -14,8 +14,8 @@ from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.values import show_rate
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.monitoring.observer import add_names, clients_of
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.observer import add_names, clients_of
 
 SHOWN: Final = 5
 _COLUMNS: Final = (Column("calls_s", show_rate, "calls/s"), "what", Column("name"), Column("more"))

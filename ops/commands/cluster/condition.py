@@ -12,11 +12,11 @@ from quorate.ops.cli.output import Column, Row
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.dashboard.health import longest_part
-from quorate.shards.monitoring.dashboard.overview import Overview
-from quorate.shards.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.monitoring.observer import Observer, clients_of
-from quorate.shards.system.computers import computer_of
+from quorate.shards.frontends.monitoring.dashboard.health import longest_part
+from quorate.shards.frontends.monitoring.dashboard.overview import Overview
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.observer import Observer, clients_of
+from quorate.shards.replica.system.hosts import computer_of
 
 SLOW_MAX: Final = 10
 """The latest slow calls."""

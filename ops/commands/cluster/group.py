@@ -17,8 +17,8 @@ from quorate.ops.commands.cluster.slot import node_name, replicas_of
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.router.shardmap import ShardMap
-from quorate.shards.admin.processes import REFUSALS
-from quorate.shards.monitoring.leader_moves import move_leadership
+from quorate.shards.engine.admin.processes import REFUSALS
+from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
 

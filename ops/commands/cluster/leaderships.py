@@ -15,8 +15,8 @@ import trio
 from quorate.ops.cli.progress import Progress
 from quorate.primitives.errors import OutcomeUnknown, Overloaded, ProtocolError, Unavailable
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.monitoring.observer import Observer, is_unfit
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.observer import Observer, is_unfit
 
 LOOK_S: Final = 0.25
 ANSWER_S: Final = 4.0

@@ -25,10 +25,10 @@ from quorate.ops.nodes.hosts import host_of
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.tls.certificates import Tls
-from quorate.shards.admin.processes import REFUSALS
-from quorate.shards.balancing.nodes import ZONE
-from quorate.shards.system.computers import computer_of, suffix_of
-from quorate.shards.system.node_labels import set_by_users
+from quorate.shards.engine.admin.processes import REFUSALS
+from quorate.shards.engine.balancing.nodes import ZONE
+from quorate.shards.replica.system.hosts import computer_of, suffix_of
+from quorate.shards.replica.system.node_labels import set_by_users
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 

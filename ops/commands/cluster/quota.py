@@ -9,7 +9,7 @@ from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, readi
 from quorate.ops.cli.exits import DONE, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Parameter
-from quorate.shards.system.quotas import KINDS, Kind, flag
+from quorate.shards.replica.system.quotas import KINDS, Kind, flag
 
 app: Final = App("quota", help="Quotas of namespaces.")
 

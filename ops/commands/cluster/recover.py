@@ -22,20 +22,20 @@ from quorate.primitives.errors import MachineMissing
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP
 from quorate.router.lineage import successor_id
-from quorate.shards.offline.recovering import Remains, Survivor, read_state, sole_admission
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.process.config import StartError, load_machines
-from quorate.shards.process.siblings import record_recovered_cluster
-from quorate.shards.store.aside import set_first_aside, set_further_aside, stores_set_aside
-from quorate.shards.store.directory import (
+from quorate.shards.node.offline.recovering import Remains, Survivor, read_state, sole_admission
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.runtime.process.config import StartError, load_machines
+from quorate.shards.runtime.process.siblings import record_recovered_cluster
+from quorate.shards.storage.store.directory import (
     DirectoryRefused,
     NoStoreFile,
     StoreDirectory,
     further_with_data,
     node_of,
 )
-from quorate.shards.store.rocks import RocksStore
-from quorate.shards.system.computers import computer_of
+from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.set_aside import set_first_aside, set_further_aside, stores_set_aside
 
 _PAUSE_S: Final = 0.01
 _ROOM_BYTES: Final = 32 << 20

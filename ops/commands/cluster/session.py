@@ -13,7 +13,7 @@ from quorate.ops.cli.output import Answer, Column, Format, Row, write_result, wr
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_seconds
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.sessions import merged, registrations
+from quorate.shards.frontends.monitoring.sessions import merged, registrations
 
 app: Final = App("session", help="Sessions of clients, and the locks and leases that they hold.")
 

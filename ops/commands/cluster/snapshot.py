@@ -18,7 +18,7 @@ from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.nodes.config import GROUPS_MAX, OrderingName, check_node_name
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
-from quorate.shards.peers.founding import NODES_MAX
+from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
 
@@ -125,7 +125,7 @@ def restore(
     """
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import restore as restore_backup
-    from quorate.shards.offline.restoring import Wishes
+    from quorate.shards.node.offline.restoring import Wishes
 
     of_nodes = {"name": name, "replicas": replicas, "ordering": ordering}
     place = directory_or_database(data, database, database_schema, **of_nodes)

@@ -202,7 +202,7 @@ async def serve(
         database=database, database_schema=database_schema, database_failover=database_failover,
         takeover=takeover, processes=processes, ordering=ordering, election_min=election_min,
     )
-    from quorate.ops.nodes.computer import Plan
+    from quorate.ops.nodes.host_processes import Plan
 
     try:
         file = None if config is None else read_file(config, with_data=data is None)

@@ -19,8 +19,8 @@ from quorate.ops.cli.values import show_bytes, show_seconds
 from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, running, title
 from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
 from quorate.ops.commands.cluster.survey import ask_directly
-from quorate.shards.monitoring.dashboard.health import CUT
-from quorate.shards.monitoring.rates import as_processes
+from quorate.shards.frontends.monitoring.dashboard.health import CUT
+from quorate.shards.frontends.monitoring.rates import as_processes
 
 
 def _moment(seconds: float | None) -> str:

@@ -14,8 +14,8 @@ from quorate.ops.cli.program import App, Parameter
 from quorate.ops.commands.data.typed import usage_errors
 from quorate.primitives.wire.together import SEPARATOR, shown_name
 from quorate.router.client.catalog import Listing
-from quorate.shards.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.monitoring.observer import claims_to, clients_of
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.observer import claims_to, clients_of
 
 app: Final = App("primitive", help="Primitives of all types: list, inspect, delete, see who holds them.")
 

@@ -74,8 +74,8 @@ def recover(directory: Directory, /) -> int:
         The data directory of a node of the cluster. With a database: the --data of the active process.
     """
     from quorate.ops.nodes.new_tokens import new_token
-    from quorate.shards.node.way_back import USER, is_taken, leave_token
-    from quorate.shards.store.directory import DirectoryRefused, is_cache, node_of
+    from quorate.shards.node.access_recovery import USER, is_taken, leave_token
+    from quorate.shards.storage.store.directory import DirectoryRefused, is_cache, node_of
 
     text, token = new_token(USER, "made by `quorate access recover`")
     try:

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from quorate.bench.runs.compare import (
+from quorate.bench.load.runs.compare import (
     REPEATS_MIN,
     THRESHOLD,
     Compared,
@@ -20,11 +20,11 @@ from quorate.bench.runs.compare import (
     compare_subjects,
     counts,
 )
-from quorate.bench.runs.medians import THROUGHPUT, Spread
-from quorate.bench.runs.merging import BASE, merge
-from quorate.bench.runs.results import Run, Shape, read
-from quorate.bench.runs.shapes import describe_loads
-from quorate.bench.runs.summary import format_figure, show_here
+from quorate.bench.load.runs.medians import THROUGHPUT, Spread
+from quorate.bench.load.runs.merging import BASE, merge
+from quorate.bench.load.runs.results import Run, Shape, read
+from quorate.bench.load.runs.shapes import describe_loads
+from quorate.bench.load.runs.summary import format_figure, show_here
 from quorate.ops.cli.arguments import GLOBAL, Flag, read_by
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import (
@@ -174,7 +174,7 @@ def _write_page(runs: list[Run], output: Path, base: str) -> None:
     """Draws the page, which takes some seconds, and saves it."""
     check_writable(output)
     try:
-        from quorate.bench.runs.page import page
+        from quorate.bench.load.runs.page import page
     except ModuleNotFoundError as error:
         raise Failure(f"plots need {error.name}: install quorate with its extra 'bench'") from None
     merged = merge(runs, base)

@@ -14,14 +14,14 @@ from pathlib import Path
 from types import FrameType
 from typing import Annotated, Any, Final
 
-from quorate.bench.runs.machine import describe
-from quorate.bench.runs.plan import Plan, shapes
-from quorate.bench.runs.quorate_subject import LOSSY, QUORATE, QUORATE_NOPAXOS, QUORATE_TLS
-from quorate.bench.runs.registry import SUBJECTS, USUAL
-from quorate.bench.runs.results import Failed, MachineInfo, Measurement, Run, Shape
-from quorate.bench.runs.runner import Runner, info
-from quorate.bench.runs.subjects import Subject
-from quorate.bench.runs.workloads import WORKLOADS
+from quorate.bench.load.runs.machine import describe
+from quorate.bench.load.runs.plan import Plan, shapes
+from quorate.bench.load.runs.quorate_subject import LOSSY, QUORATE, QUORATE_NOPAXOS, QUORATE_TLS
+from quorate.bench.load.runs.registry import SUBJECTS, USUAL
+from quorate.bench.load.runs.results import Failed, MachineInfo, Measurement, Run, Shape
+from quorate.bench.load.runs.runner import Runner, info
+from quorate.bench.load.runs.subjects import Subject
+from quorate.bench.load.runs.workloads import WORKLOADS
 from quorate.ops.cli.arguments import Counts, Directory, Positive, Rate, Seconds, Words
 from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import check_writable
@@ -286,6 +286,6 @@ def _ending() -> Iterator[None]:
 def _show(known: Run) -> None:
     """Prints the results."""
     if known.measurements:
-        from quorate.bench.runs.summary import show_here  # needs the package for histograms
+        from quorate.bench.load.runs.summary import show_here  # needs the package for histograms
 
         show_here([known], known.measurements[0].subject)

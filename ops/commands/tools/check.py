@@ -7,9 +7,9 @@ from pathlib import Path
 from time import monotonic
 from typing import Annotated, Any, Final
 
-from quorate.bench.checker.check import MEMORY_MB, SECONDS, VALID, Judgement, Verdict, check
-from quorate.bench.checker.page import page
-from quorate.bench.checker.record import History, HistoryFormatError, parse
+from quorate.bench.verify.checker.check import MEMORY_MB, SECONDS, VALID, Judgement, Verdict, check
+from quorate.bench.verify.checker.page import page
+from quorate.bench.verify.checker.record import History, HistoryFormatError, parse
 from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, notice, one_line
 from quorate.ops.cli.output import Format, Row, check_writable, write_answer, write_line, write_rows

@@ -106,9 +106,9 @@ def data(directory: DataDirectory, /, *, write: Written = "table") -> int:
     write
         Output format.
     """
-    from quorate.shards.ports.store import StoreDamaged, StoreFailed  # loads the store
-    from quorate.shards.store.directory import DirectoryRefused
-    from quorate.shards.store.verifying import verify
+    from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed  # loads the store
+    from quorate.shards.storage.store.directory import DirectoryRefused
+    from quorate.shards.storage.store.verifying import verify
 
     try:
         parts = [one._asdict() for one in verify(directory, _progress())]

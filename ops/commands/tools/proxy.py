@@ -9,7 +9,7 @@ from typing import Annotated
 from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import ContextName, Flag, GivenCluster, GivenFile, GivenFileName
 from quorate.ops.cli.program import Parameter
-from quorate.shards.process.tuning import GC_THRESHOLDS
+from quorate.shards.runtime.process.tuning import GC_THRESHOLDS
 
 
 def _ignore_signals_of_the_program() -> None:

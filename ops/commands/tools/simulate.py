@@ -13,10 +13,10 @@ from typing import Annotated, Any, Final, Literal
 
 import trio
 
-from quorate.bench.world.outcomes import Outcome, play, play_many
-from quorate.bench.world.seedfile import SeedFile, SeedFileError, decode
-from quorate.bench.world.setting import POSTGRES, Setting, repeat_command, tolerated
-from quorate.bench.world.shrinking import shrink
+from quorate.bench.verify.world.outcomes import Outcome, play, play_many
+from quorate.bench.verify.world.seedfile import SeedFile, SeedFileError, decode
+from quorate.bench.verify.world.setting import POSTGRES, Setting, repeat_command, tolerated
+from quorate.bench.verify.world.shrinking import shrink
 from quorate.ops.cli.app import product_version
 from quorate.ops.cli.arguments import Flag, Numbers, Positive, read_by
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, Failure, UsageError
@@ -24,7 +24,7 @@ from quorate.ops.cli.output import Format, Row, Rows, write_result
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.values import parse_whole
-from quorate.shards.system.orderings import RAFT
+from quorate.shards.replica.system.orderings import RAFT
 
 FAILURES_MAX: Final = 10
 """A run of many seeds stops after this many failures."""

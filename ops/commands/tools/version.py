@@ -11,7 +11,7 @@ from quorate.ops.cli.arguments import GLOBAL
 from quorate.ops.cli.output import Format, write_record
 from quorate.ops.cli.program import Parameter
 from quorate.primitives.wire import codec
-from quorate.shards.process.interpreter import optimization
+from quorate.shards.runtime.process.interpreter import optimization
 
 Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")

@@ -8,8 +8,8 @@ import threading
 import time
 from itertools import count
 
-from quorate.bench.checker.kinds import BY_TYPE
-from quorate.bench.checker.record import FORMAT, VERSION
+from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.record import FORMAT, VERSION
 from tests.languages.histories.programs import Failed
 
 _ENTRIES = "put K V, put K V, get K, put_if_absent K V, remove K"

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
 from quorate import blocking
-from quorate.bench.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import BY_TYPE
 from tests.helpers.devprocess import Dev, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.histories.callers import GRANTS, Caller
@@ -35,7 +35,7 @@ def struck(pid, how):
 @contextmanager
 def stage(command, way, folder):
     port = free_port(3)
-    options = ["--machine", "quorate.bench.workloads.machine"]
+    options = ["--machine", "quorate.bench.verify.workloads.machine"]
     if way == "nodes":
         options += ["--grpc", str(port)]
     with Dev(*options, nodes=3, groups=2) as dev, ThreadPoolExecutor(200) as threads, ExitStack() as stack:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from base64 import b64encode
 from contextlib import ExitStack, contextmanager
 
-from quorate.bench.checker import watches
-from quorate.bench.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker import watches
+from quorate.bench.verify.checker.kinds import BY_TYPE
 from quorate.router.blocking import handles_generated
 from tests.languages.histories.callers import Caller
 from tests.languages.histories.programs import Failed

@@ -24,8 +24,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.wire.records import Internal, decode_record
 from quorate.router.tls.certificates import Tls
-from quorate.shards.process.cluster_access import ClusterAccess
-from quorate.shards.system.state import Setting
+from quorate.shards.replica.system.state import Setting
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.testing import Node
 from tests.helpers.waiting import GUARD_S
 

@@ -25,10 +25,10 @@ from quorate.ops.backups.archive import (
 from quorate.ops.backups.retention import backups_in, next_backup, remove_old
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.wire.ids import SLOTS
-from quorate.shards.offline.restoring import Wishes
-from quorate.shards.snapshots.backups import StateHead, encode_state_end, encode_state_head
-from quorate.shards.snapshots.wire import SNAPSHOT_VERSION, encode_row
-from quorate.shards.store.directory import DirectoryRefused, StoreDirectory
+from quorate.shards.engine.snapshots.backups import StateHead, encode_state_end, encode_state_head
+from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
+from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory
 from quorate.testing import Node
 from tests.unit.shards.node.test_replica import NAMES, configs, members
 

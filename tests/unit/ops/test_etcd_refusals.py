@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.ops.cli.app import run
-from quorate.shards.etcd.services.unserved import UNSERVED
+from quorate.shards.frontends.etcd.services.unserved import UNSERVED
 
 
 def test_every_command_that_a_refusal_names_exists(capsys: pytest.CaptureFixture[str]) -> None:

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.nodes.computer import settings_of
 from quorate.ops.nodes.config import Options, as_flags, settings
 from quorate.ops.nodes.dev import DevOptions, command, joining, layout
+from quorate.ops.nodes.host_processes import settings_of
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
-from quorate.shards.process.config import EtcdSettings
+from quorate.shards.runtime.process.config import EtcdSettings
 
 
 def _of_program(**given: Any) -> EtcdSettings:

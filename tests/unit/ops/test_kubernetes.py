@@ -41,7 +41,7 @@ from quorate.ops.kubernetes.watching import Watched
 from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.router.tls.certificates import Tls
-from quorate.shards.store.directory import StoreDirectory
+from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.devprocess import environment
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.waiting import GUARD_S

@@ -11,10 +11,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from quorate.bench.runs.registry import SUBJECTS
-from quorate.bench.runs.results import Load, MachineInfo, Measurement, Shape, read
-from quorate.bench.runs.runner import Runner
-from quorate.bench.runs.workloads import WORKLOADS
+from quorate.bench.load.runs.registry import SUBJECTS
+from quorate.bench.load.runs.results import Load, MachineInfo, Measurement, Shape, read
+from quorate.bench.load.runs.runner import Runner
+from quorate.bench.load.runs.workloads import WORKLOADS
 from quorate.ops.cli import app
 from quorate.ops.commands.tools import bench_run
 

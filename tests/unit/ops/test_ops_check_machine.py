@@ -14,8 +14,8 @@ import pytest
 from quorate.ops.cli.app import run
 from quorate.ops.nodes import fitness
 from quorate.ops.nodes.fitness import Computer, judge
-from quorate.shards.store.directory import StoreDirectory
-from quorate.shards.store.rocks import RocksStore
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.rocks import RocksStore
 
 GOOD = Computer(
     syncs_ms=[0.5] * 99 + [3.0], pause_ms=2, processors=4, steps=30, drift=1e-5, clock_us=0.05, files=1 << 20,

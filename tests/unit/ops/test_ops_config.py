@@ -14,8 +14,8 @@ from quorate.ops.nodes import config as node_config
 from quorate.ops.nodes import serve as serving
 from quorate.ops.nodes.config import Address, Options, merge, parse_address, settings
 from quorate.ops.nodes.config_file import read_file
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.store.directory import StoreDirectory
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S
 from tests.unit.router.test_router_network import ISOLATED

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from quorate.ops.nodes import fitness
-from quorate.ops.nodes.computer import count_of
+from quorate.ops.nodes.host_processes import count_of
 
 V1 = "4:memory:/docker/a\n3:cpu,cpuacct:/docker/a\n0::/\n"
 V2 = "0::/pod/a\n"

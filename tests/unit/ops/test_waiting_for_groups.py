@@ -16,7 +16,7 @@ from quorate.ops.cli.exits import FAILED, UNAVAILABLE, Failure
 from quorate.ops.commands.cluster import status
 from quorate.primitives.errors import Unavailable
 from quorate.router.client.client import Client
-from quorate.shards.monitoring.leader_moves import ATTEMPTS_MAX, move_leadership
+from quorate.shards.frontends.monitoring.leader_moves import ATTEMPTS_MAX, move_leadership
 
 
 class Group:

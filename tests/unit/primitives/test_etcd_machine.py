@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.checker.models.etcd import Space
+from quorate.bench.verify.checker.models.etcd import Space
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event

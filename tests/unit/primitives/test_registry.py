@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.bench.checker.kind import Kind
+from quorate.bench.verify.checker.kind import Kind
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import App
 from quorate.primitives.handles.handle import Handle
@@ -78,11 +78,15 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         yield f"the command group: app in ops/commands/data/types/{commands}.py"
     elif found.commands not in build():
         yield f"the command group's entry: in ops/cli/app.py, which should find {commands}.py itself"
-    workloads_of = find("quorate.bench.workloads.catalog", "workloads_of")  # It loads all state machines.
-    if find_spec(f"quorate.bench.workloads.{name}") is None or (workloads_of and not [*workloads_of(name)]):
-        yield f"the workload: a subclass of Workload in bench/workloads/{name}.py"
-    if not isinstance(find(f"quorate.bench.checker.models.{name}", "KIND"), Kind):
-        yield f"the checker's model: KIND in bench/checker/models/{name}.py"
+    workloads_of = find(
+        "quorate.bench.verify.workloads.catalog", "workloads_of"
+    )  # It loads all state machines.
+    if find_spec(f"quorate.bench.verify.workloads.{name}") is None or (
+        workloads_of and not [*workloads_of(name)]
+    ):
+        yield f"the workload: a subclass of Workload in bench/verify/workloads/{name}.py"
+    if not isinstance(find(f"quorate.bench.verify.checker.models.{name}", "KIND"), Kind):
+        yield f"the checker's model: KIND in bench/verify/checker/models/{name}.py"
     if f"\n## {number} {name}\n" not in text("docs/reference/operations.generated.md"):
         yield f"its operations: run {COMMAND}"
     if f"`client.{name}`" not in text("docs/reference/types.generated.md"):

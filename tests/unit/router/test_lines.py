@@ -17,7 +17,7 @@ from tests.helpers.devprocess import environment
 NODE = """
 import sys, structlog, trio, quorate
 from quorate.ops.cli import logs
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 async def run():
     async with quorate.embedded(sys.argv[1], groups=1) as client:
@@ -56,7 +56,7 @@ def test_a_node_runs_on_when_its_log_cannot_be_written(tmp_path: Path) -> None:
 SERVICE = """
 import os, sys
 from quorate.ops.cli import app, logs
-from quorate.shards.process.logs import log
+from quorate.shards.logs import log
 
 log.warning("not configured")
 logs.configure("debug")

@@ -9,7 +9,7 @@ from typing import cast
 
 import pytest
 
-from quorate.bench.names.uses import USES
+from quorate.bench.load.names.uses import USES
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.router.client.client import Client
 from quorate.router.client.openers import Openers

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from cbor2 import dumps
 
-from quorate.bench.micro.steps import GROUP, SESSION_ID, SLOT, SingleNode
+from quorate.bench.load.micro.steps import GROUP, SESSION_ID, SLOT, SingleNode
 from quorate.primitives.errors import Code
 from quorate.primitives.types.list.handle import List
 from quorate.primitives.types.list.machine import Op, QueryOp
@@ -21,7 +21,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import CommandBatch, Query, decode_answer, encode_batch, encode_query
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_requests
-from quorate.shards.group import expected_values as comparing
+from quorate.shards.replica.group import expected_values as comparing
 
 HELD: Any = {"name": "x", "at": {"y": 1, "x": 2}, "age": 3}
 OTHER: Any = {"name": "x", "at": {"y": 2, "x": 1}, "age": 3}

@@ -2,16 +2,16 @@
 
 import pytest
 
-from quorate.bench.micro.rounds import NODES, TURN_MS, ThreeNodes
-from quorate.bench.micro.steps import VALUE
+from quorate.bench.load.micro.rounds import NODES, TURN_MS, ThreeNodes
+from quorate.bench.load.micro.steps import VALUE
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Read, decode_query, encode_query
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_requests
 from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
-from quorate.shards.access.audit import Caller
-from quorate.shards.group.group_driver import GATHERED_COST_MAX
-from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.replica.group.group_driver import GATHERED_COST_MAX
+from quorate.shards.replica.interfaces.settings import EngineSettings
 
 GROUP = GroupId(1)
 CREDIT = 1 << 30

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.replica.interfaces.settings import EngineSettings
 from tests.helpers.by_snapshot import GROUP, Engines
 
 

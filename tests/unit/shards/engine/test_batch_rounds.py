@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.micro.steps import GROUP, SingleNode
+from quorate.bench.load.micro.steps import GROUP, SingleNode
 from quorate.primitives.errors import Code
 from quorate.primitives.types.lock.machine import LockMachine, Op
 from quorate.primitives.wire.ids import NodeId, PrimitiveId
@@ -27,14 +27,14 @@ from quorate.primitives.wire.records import (
     encode_register,
 )
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
-from quorate.shards.group.proposals import ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, Proposals, Waiters
-from quorate.shards.messages.outbox import Outbox
-from quorate.shards.ports.effects import Effects
-from quorate.shards.ports.requests import Origin
+from quorate.shards.replica.group.proposals import ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, Proposals, Waiters
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.outbox import Outbox
 from tests.helpers.by_snapshot import GROUP as FORWARDED
 from tests.helpers.by_snapshot import Engines
 from tests.helpers.local_group import answers_of
-from tests.unit.shards.messages.test_forwarding import EPOCH, SLOT, Caller
+from tests.unit.shards.replica.messages.test_forwarding import EPOCH, SLOT, Caller
 
 NODE = NodeId(1)
 

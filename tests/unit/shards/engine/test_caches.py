@@ -11,8 +11,8 @@ from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId
 from quorate.primitives.wire.records import Command, Register, Type, encode_command, encode_register
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
 from tests.helpers.by_snapshot import Engines
 
 LIMIT = 100_000

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.world.disk import Disk, SimStore
+from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import lookup_query
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId, SlotId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.shardmap import NodeInfo
 from quorate.router.wire.frames import FrameKind, decode_answers, encode_control, encode_requests
-from quorate.shards.access.audit import Caller
+from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.system.placement import Founding
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.system.placement import Founding
 from tests.helpers.by_snapshot import Clock
 
 SESSION = b"s" * 16

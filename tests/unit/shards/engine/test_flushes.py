@@ -10,8 +10,8 @@ import pytest
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.flushes import Flushes
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.store.log_times import LogTimes, MemoryNotes
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
 
 pytestmark = pytest.mark.interpreted
 

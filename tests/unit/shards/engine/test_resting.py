@@ -10,9 +10,9 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Config, Index, Message, MessageKind
 from quorate.shards.engine.engine import Engine
-from quorate.shards.messages.wire import SectionKind, encode_read_reply, sections
-from quorate.shards.ports.requests import NodePart, Origin
-from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.wire import SectionKind, encode_read_reply, sections
 from tests.helpers.by_snapshot import GROUP, SETTINGS, Engines
 
 OFF = replace(SETTINGS, raft=Config(tail_bytes_max=1))

@@ -11,7 +11,7 @@ import trio.testing
 from structlog.testing import capture_logs
 
 from quorate.shards.node.expiry import tell_expired
-from quorate.shards.system.access import EXPIRY
+from quorate.shards.replica.system.access import EXPIRY
 
 
 class Leader:

@@ -14,9 +14,9 @@ import trio.testing
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
-from quorate.shards.ports.effects import Effects
-from quorate.shards.ports.store import StoreFailed
-from quorate.shards.process.gathering import INTERVAL_MAX_S, Gathering
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.runtime.process.round_pacing import INTERVAL_MAX_S, Gathering
 from tests.helpers.waiting import GUARD_S
 
 

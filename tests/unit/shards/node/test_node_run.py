@@ -17,11 +17,11 @@ from quorate.router.wire.connection import decode_welcome, encode_hello
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.engine import Engine
 from quorate.shards.node.node import run_node
-from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import StoreDamaged, StoreFailed
-from quorate.shards.process.config import NodeConfig, NodeFailed, StartError
-from quorate.shards.store.directory import StoreDirectory
-from quorate.shards.store.rocks import RocksStore
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartError
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.by_hand import FrameStream
 
 pytestmark = pytest.mark.cluster

@@ -14,7 +14,7 @@ import trio.testing
 
 from quorate.ops.cli import app
 from quorate.ops.nodes.notify import ServiceManager
-from quorate.shards.store.directory import StoreDirectory
+from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.waiting import GUARD_S
 
 

@@ -11,11 +11,11 @@ import pytest
 import trio
 
 import quorate
+from quorate.shards.node import maintenance
 from quorate.shards.node import quotas as quotas_module
-from quorate.shards.node import upkeep
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.monitoring.test_monitoring import ask
+from tests.unit.shards.frontends.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
 @pytest.fixture
 def counts_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nodes count what namespaces use twenty times a second."""
-    monkeypatch.setattr(upkeep, "QUOTAS_S", 0.05)
+    monkeypatch.setattr(maintenance, "QUOTAS_S", 0.05)
     monkeypatch.setattr(quotas_module, "COUNT_S", 0.05)
 
 

@@ -14,9 +14,9 @@ import structlog
 
 import quorate
 from quorate.ops.cli import app
-from quorate.shards.node import asyncio_node, embedding
-from quorate.shards.ports.store import StoreFailed
-from quorate.shards.store.rocks import RocksStore
+from quorate.shards.node.embedded import asyncio_node, embedding
+from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S

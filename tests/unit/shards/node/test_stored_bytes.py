@@ -10,9 +10,9 @@ import trio
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
 from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut
-from quorate.shards.admin.observing import PRIMITIVE
+from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
-from quorate.shards.system.quotas import Kind
+from quorate.shards.replica.system.quotas import Kind
 from tests.unit.primitives.test_etcd_machine import ALL, KeySpace
 
 

@@ -22,9 +22,9 @@ from quorate.router.links.network import SYSTEM, open_stream
 from quorate.router.links.tlslink import accept_secured, dial_secured
 from quorate.router.tls import TlsFailed
 from quorate.router.tls.certificates import CertificateError, Credentials
-from quorate.shards.process import certificate_ends as reading_ends
-from quorate.shards.process.certificate import naming_warning
-from quorate.shards.process.certificate_ends import certificate_ends, end_warnings
+from quorate.shards.runtime.process import certificate_expiry
+from quorate.shards.runtime.process.certificate import naming_warning
+from quorate.shards.runtime.process.certificate_expiry import certificate_ends, end_warnings
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
@@ -286,7 +286,7 @@ def test_a_certificate_that_has_ended_is_reported_as_expired(
 
     create_ca(tmp_path, 100)
     create_node(tmp_path, "n1", (), 1)
-    monkeypatch.setattr(reading_ends, "datetime", Later)
+    monkeypatch.setattr(certificate_expiry, "datetime", Later)
     (warning,) = end_warnings(certificate_ends(files(tmp_path, "n1")))
     assert "n1.crt has expired at" in warning
 

@@ -1,5 +1,0 @@
-"""What clients notice while a node catches up by snapshot."""
-
-from quorate.bench.programs.extras import require
-
-require(__name__, "hdrh", "bench")

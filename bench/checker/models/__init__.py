@@ -1,2 +1,0 @@
-"""The models of correct objects: a module for each type of primitive, with its
-:class:`~quorate.bench.checker.kind.Kind`."""

@@ -1,0 +1,1 @@
+"""Starts processes, parses arguments and writes reports for ``verify/`` and ``load/``."""

@@ -1,0 +1,62 @@
+"""A cluster whose nodes are started and stopped one by one."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
+from quorate.bench.load.runs.scratch import CODE, PEER_PORTS
+
+NAMES: Final = ("n1", "n2", "n3")
+"""The nodes of a cluster, unless it has another number of them."""
+
+
+class Cluster:
+    """Nodes on fixed ports and directories: n1, n2 and so on, with the ids 1, 2 and so on."""
+
+    def __init__(self, data: Path, port: int, groups: int, count: int = len(NAMES)) -> None:
+        """``port``: the client port of the first node. ``count``: the number of nodes."""
+        self.data: Final = data
+        self.port: Final = port
+        self.nodes: Final[dict[str, NodeProcess]] = {}
+        """Those that were started and not stopped."""
+        self.names: Final = tuple(f"n{number}" for number in range(1, count + 1))
+        founders = (f"{name}=127.0.0.1:{self._port(name) + PEER_PORTS}" for name in self.names)
+        self._founding: Final = ["--cluster", ",".join(founders), "--groups", str(groups)]
+
+    def _port(self, name: str) -> int:
+        return self.port + self.names.index(name)
+
+    def url(self, *names: str) -> str:
+        """The URL of some nodes; of all if none is named."""
+        return "quorate://" + ",".join(f"127.0.0.1:{self._port(name)}" for name in names or self.names)
+
+    def start(
+        self, *names: str, code: Path = CODE, more: Sequence[str] = (), folder: Path | None = None
+    ) -> None:
+        """Starts nodes by the same command each time, and does not wait for them. ``more``: other options.
+        ``code`` and ``folder``: as for :class:`NodeProcess`."""
+        for name in names:
+            self.nodes[name] = NodeProcess(
+                ["--name", name, "--data", str(self.data / name), "--listen", f"127.0.0.1:{self._port(name)}",
+                 *self._founding, *more],
+                self.data / f"{name}.log", code=code, folder=folder,
+            )
+
+    def wait_until_ready(self, *names: str, seconds: float = START_SECONDS) -> None:
+        """Waits until these nodes serve. Raises RuntimeError if one does not."""
+        for name in names:
+            self.nodes[name].wait_until_ready(seconds)
+
+    def stop(self) -> None:
+        """Ends every node; those that stand still, too."""
+        for node in self.nodes.values():
+            node.process.send_signal(signal.SIGCONT)
+            node.process.terminate()
+        with ExitStack() as ends:
+            while self.nodes:
+                ends.callback(self.nodes.popitem()[1].end)

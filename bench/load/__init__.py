@@ -1,0 +1,1 @@
+"""Measures Quorate and other systems under load."""

@@ -1,0 +1,223 @@
+"""Where the processor time of one write goes: in the client, the leading node and the others, step by step.
+
+``python -m quorate.bench.budget`` starts three nodes, loads them with 16, 64 and 256 callers, and prints a
+table. It needs py-spy to tell the steps within the program apart.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from tempfile import gettempdir
+from typing import Final
+
+import trio
+
+from quorate.bench.harness.nodes.measured import Nodes, nodes
+from quorate.bench.harness.programs.arguments import count, counts, directory, new_file, number, option, say
+from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.harness.programs.reports import Section, publish
+from quorate.bench.load.budget.profile import CannotProfile, Profiling, count_steps, find_spy
+from quorate.bench.load.budget.results import (
+    ALL_STEPS,
+    CLIENT,
+    KERNEL,
+    LEADER,
+    OTHER,
+    ROCKSDB,
+    SYNC,
+    Accounting,
+    Budget,
+    Loaded,
+    Part,
+    add,
+)
+from quorate.bench.load.runs.machine import describe
+from quorate.bench.load.runs.plots import Axis, Bar, Panel, bars
+from quorate.bench.load.runs.quorate_subject import product
+from quorate.bench.load.runs.results import Load, Shape
+from quorate.bench.load.runs.runner import Observer
+from quorate.bench.load.runs.summary import format_figure
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import connect
+
+START_SECONDS: Final = 2.0
+"""A profiled load lasts so much longer than its profile, since py-spy takes a while to start."""
+
+
+def main(given: Sequence[str] | None = None) -> None:
+    """Runs the command line."""
+    parser = _parser()
+    arguments = parser.parse_args(given)
+    if arguments.profiler == "perf":
+        say("budget: py-spy tells the steps apart, with the kernel's part; perf is not used")
+        arguments.profiler = "py-spy"
+    if arguments.flame or arguments.profiler != "none":
+        try:
+            find_spy()
+        except CannotProfile as error:
+            if arguments.flame or arguments.profiler == "py-spy":
+                parser.error(str(error))
+            arguments.profiler = "none"
+            say(f"without the steps within the program: {error}")
+    with failing_in_one_line("quorate.bench.budget", CannotProfile):
+        budget = _measure_all(arguments)
+        about = f"{budget.product}. Three nodes and their client on one machine."
+        publish("One write", about, [section(budget)], budget, arguments.json, arguments.report)
+
+
+def _parser() -> argparse.ArgumentParser:
+    made = argparse.ArgumentParser(prog="python -m quorate.bench.budget", description=__doc__)
+    add = partial(option, made)
+    add("--callers", "callers of each load, separated by commas", type=counts, default="16,64,256")
+    add("--seconds", "length of each load, which is repeated for each profile", type=number, default=5.0)
+    add("--groups", "data groups", type=count, default=16)
+    add("--nodes", "nodes", type=count, default=3)
+    profilers = ("auto", "py-spy", "perf", "none")
+    add("--profiler", "what tells steps apart", choices=profilers, default="auto")
+    add(
+        "--data", "directory for the nodes' data, which are removed at the end", type=directory, metavar="DIR"
+    )
+    add("--json", "keep the figures in this file", type=new_file, metavar="FILE")
+    add("--report", "write a page with the table and bars", type=new_file, metavar="PAGE.html")
+    add("--flame", "write py-spy's flame graphs to this directory", type=Path, metavar="DIR")
+    return made
+
+
+# --- Measuring ----------------------------------------------------------------------------------------
+
+
+def _measure_all(arguments: argparse.Namespace) -> Budget:
+    profiled = arguments.profiler != "none"
+    budget = Budget(
+        began=datetime.now(UTC).isoformat(timespec="seconds"), product=product(),
+        machine=describe(arguments.data or Path(gettempdir())),
+        command=shlex.join(["python", "-m", "quorate.bench.budget", *sys.argv[1:]]),
+        profiler="py-spy" if profiled else "",
+    )
+    if arguments.flame is not None:
+        arguments.flame.mkdir(parents=True, exist_ok=True)
+    with nodes(None, arguments.groups, arguments.nodes, arguments.data, "together") as cluster:
+        pids = _by_leadership(cluster)
+        for callers in arguments.callers:
+            say(f"{callers} callers for {arguments.seconds:g} s")
+            shape = Shape(
+                workload="write", callers=callers, groups=arguments.groups, nodes=arguments.nodes
+            )
+            run = partial(cluster.load, shape)
+            samples: dict[str, dict[str, int]] = {}
+            accounting = Accounting(pids)
+            load = run(arguments.seconds, accounting)
+            if profiled:
+                files = _profile(run, arguments.seconds, pids, "raw", cluster.data, callers)
+                samples = {
+                    process: count_steps(file.read_text(), client=process == CLIENT)
+                    for process, file in files.items()
+                }
+            if arguments.flame is not None:
+                _profile(run, arguments.seconds, pids, "flamegraph", arguments.flame, callers)
+            budget.loads.append(_loaded(callers, load, accounting, samples))
+    return budget
+
+
+def _profile(
+    run: Callable[[float, Observer], Load], seconds: float, pids: Sequence[int], format: str, directory: Path,
+    callers: int,
+) -> dict[str, Path]:
+    """Repeats a load under py-spy: the client, the leading node and one of the others. Returns their
+    files."""
+    ending = "svg" if format == "flamegraph" else "txt"
+    files = {name: directory / f"{name.split()[0]}-{callers}.{ending}" for name in (CLIENT, LEADER, OTHER)}
+    nodes = dict(zip(pids, (files[LEADER], files[OTHER]), strict=False))
+    profiling = Profiling(nodes, files[CLIENT], seconds, format)
+    try:
+        run(seconds + START_SECONDS, profiling)
+        profiling.finish()
+    finally:
+        profiling.close()
+    return {process: file for process, file in files.items() if file.exists()}
+
+
+def _loaded(
+    callers: int, load: Load, accounting: Accounting, samples: Mapping[str, Mapping[str, int]]
+) -> Loaded:
+    leader, *others, client = accounting.found
+    if load.cpu_seconds and client.total:
+        # Without what the client did after the measurement, when it computed its percentiles.
+        client = add([client], min(load.cpu_seconds / client.total, 1.0))
+    accounts = {CLIENT: client, LEADER: leader}
+    if others:
+        accounts[OTHER] = add(others, 1 / len(others))
+    return Loaded(
+        callers=callers, operations_per_second=load.operations / load.seconds, p50_ms=load.p50_ms,
+        nodes=1 + len(others),
+        parts=[
+            Part(
+                process=name, account=add([account], 1e6 / load.operations),
+                samples=dict(samples.get(name, {})),
+            )
+            for name, account in accounts.items()
+        ],
+    )
+
+
+def _by_leadership(cluster: Nodes) -> list[int]:
+    """The nodes' processes, with the one that leads most groups first."""
+    leads = trio.run(_groups_led, cluster.target)
+    pids = dict(zip(parse_url(cluster.target).addresses, cluster.pids, strict=True))
+    return [pids[address] for address in sorted(pids, key=lambda address: -leads[address])]
+
+
+async def _groups_led(url: str) -> Counter[str]:
+    """How many groups the node at each address leads."""
+    async with connect(url) as client:
+        status = await client.status()
+    addresses = {node["node"]: node["client"] for node in status["nodes"]}
+    return Counter(addresses[group["leader"]] for group in status["groups"] if group["leader"] in addresses)
+
+
+# --- Showing ------------------------------------------------------------------------------------------
+
+
+def section(budget: Budget) -> Section:
+    """The table, and a plot for each load."""
+    columns = [(load, part) for load in budget.loads for part in load.parts]
+    steps = [part.steps() for _, part in columns]
+    used = [name for name in ALL_STEPS if any(found[name] >= 0.005 for found in steps)]
+    rows = [[name, *(format_figure(found[name]) for found in steps)] for name in used]
+    rows.append(["together", *(format_figure(part.account.total) for _, part in columns)])
+    by = f"as {budget.profiler} saw it" if budget.profiler else "in one sum, since there was no profiler"
+    return Section(
+        name="budget", title="Where the processor time of one write goes",
+        about=f"Microseconds for each write of 128 bytes. {KERNEL}, {SYNC} and {ROCKSDB}: as the kernel "
+        f"counts them. Steps of the first thread within the program: {by}.",
+        head=["µs a write", *(f"{load.callers}: {part.process}" for load, part in columns)],
+        rows=rows, panels=list(_panels(budget)), legend=[(ALL_STEPS.index(name), name) for name in used],
+        notes=[
+            f"{load.callers} callers: {load.operations_per_second:,.0f} writes a second, p50 "
+            f"{format_figure(load.p50_ms)} ms; {load.nodes + 1} processes: {format_figure(load.whole)} µs"
+            for load in budget.loads
+        ],
+    )
+
+
+def _panels(budget: Budget) -> Iterator[Panel]:
+    """One plot for each load: the loads differ too much for one scale."""
+    for load in budget.loads:
+        rows = []
+        for part in load.parts:
+            found = {ALL_STEPS.index(name): amount for name, amount in part.steps().items() if amount}
+            rows.append(Bar(part.process, 0, list(found.values()), colours=list(found)))
+        title, about = f"{load.callers} callers", "microseconds of processor time for each write"
+        yield Panel(title, about, bars(f"{title}: {about}", Axis("µs a write", format=format_figure), rows))
+
+
+if __name__ == "__main__":
+    end_by_term()
+    main()

@@ -1,0 +1,166 @@
+"""Profiles of nodes and their client under load: py-spy takes samples, and each is counted for a step."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+RATE: Final = 199
+"""Samples a second of each process. py-spy stops the process for some hundred microseconds to take one."""
+END_SECONDS: Final = 120.0
+"""For py-spy to write its file."""
+REST: Final = "the rest"
+STEPS: Final[Mapping[str, tuple[str, ...]]] = {
+    "decode and encode": (
+        "primitives/wire/codec", "primitives/wire/records", "primitives/wire/integers", "router/wire/frames",
+        "router/wire/watchframes", "shards/replica/messages/wire", "shards/replica/messages/checksum",
+        "shards/replica/messages/log_record", "_cbor2", "cbor2", "xxhash", "google_crc32c", "_crc32c",
+    ),
+    "event loop": ("trio/", "outcome/", "shards/node/", "router/links/poller", "router/client/driver"),
+    "sockets": ("router/links/link", "router/wire/connection", "shards/runtime/peers/"),
+    "apply": ("primitives/", "shards/replica/group/applying", "shards/replica/system/", "sortedcontainers/"),
+    "consensus": ("raftgroup/", "shards/replica/group/"),
+    "log write (RocksDB)": ("shards/storage/store", "rocksdict"),
+    "calls": ("router/", "shards/engine/dispatch", "shards/replica/messages/", "shards/engine/watches/"),
+    "rounds": ("shards/",),
+    REST: ("bench/",),
+}
+"""Steps of a write, each with the beginnings of the names of its modules and libraries. The first step
+that fits counts."""
+
+_FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
+_OURS: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
+_COMPILED: Final = re.compile(r"CPy(Def|Py|Gen)_")
+_SYSTEM_CALLS: Final = frozenset({
+    "epoll_wait", "epoll_pwait", "epoll_ctl", "pthread_cond_wait", "pthread_cond_timedwait", "sem_wait",
+    "sem_clockwait", "read", "readv", "write", "writev", "send", "sendto", "sendmsg", "recv", "recvfrom",
+    "recvmsg", "fdatasync", "fsync",
+})
+
+
+class CannotProfile(Exception):
+    """py-spy is missing or failed, and the text says why."""
+
+
+def find_spy() -> str:
+    """The path of py-spy. Raises CannotProfile."""
+    beside = Path(sys.executable).with_name("py-spy")
+    found = str(beside) if beside.is_file() else shutil.which("py-spy")
+    if found is None:
+        raise CannotProfile("py-spy is missing: make install-bench installs it")
+    return found
+
+
+class Profiling:
+    """Records some processes, and the one that makes the load, from the end of its warm-up on; see
+    :class:`quorate.bench.load.runs.runner.Observer`."""
+
+    def __init__(self, files: Mapping[int, Path], loader: Path, seconds: float, format: str) -> None:
+        """``files``: where the profile of each process goes. ``format``: ``raw`` or ``flamegraph``."""
+        self._files: Final = dict(files)
+        self._loader: Final = loader
+        self._options: Final = [
+            "--native", "--threads", "--duration", f"{max(round(seconds), 1)}", "--rate", f"{RATE}",
+            "--format", format,
+        ]
+        self._is_warm = False
+        self._running: list[subprocess.Popen[str]] = []
+
+    def begin(self, loader: int) -> None:
+        """Starts py-spy when called for the second time: the first call precedes the warm-up."""
+        if self._is_warm:
+            for pid, file in {**self._files, loader: self._loader}.items():
+                command = [find_spy(), "record", "--pid", f"{pid}", "--output", str(file), *self._options]
+                self._running.append(subprocess.Popen(
+                    command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
+                    text=True,
+                ))
+        self._is_warm = True
+
+    def end(self) -> None:
+        """py-spy ends by itself, before the load does."""
+
+    def finish(self) -> None:
+        """Waits until all profiles are written. Raises CannotProfile."""
+        for process in self._running:
+            try:
+                _, errors = process.communicate(timeout=END_SECONDS)
+            except subprocess.TimeoutExpired:
+                raise CannotProfile("py-spy did not end") from None
+            if process.returncode != 0:
+                raise CannotProfile(
+                    f"py-spy failed: {(errors.strip() or 'no reason given').splitlines()[-1]}"
+                )
+
+    def close(self) -> None:
+        """Ends py-spy if it still runs."""
+        for process in self._running:
+            if process.poll() is None:
+                process.kill()
+                process.communicate()
+
+
+def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = None) -> dict[str, int]:
+    """How often the first thread was seen in each step, from the lines of ``py-spy record --format raw``.
+
+    A stack belongs to the step of its innermost frame that has one. Stacks that end in a system call are left
+    out. ``compiled``: the modules that mypyc has compiled; those of this installation by default.
+    """
+    found: Counter[str] = Counter()
+    modules = tuple(compiled_modules() if compiled is None else compiled)
+    for line in stacks.splitlines():
+        stack, _, count = line.rpartition(" ")
+        thread, *frames = stack.split(";")
+        if "MainThread" in thread and not any(map(_is_system_call, frames[-3:])):
+            steps = (_step(frame, modules) for frame in reversed(frames))
+            step = next(filter(None, steps), REST)
+            # A client applies nothing: it uses the same modules to make calls.
+            found["calls" if client and step == "apply" else step] += int(count)
+    return dict(found)
+
+
+def _is_system_call(frame: str) -> bool:
+    name, _, place = frame.partition(" (")
+    called = name.lstrip("_").removeprefix("libc_")
+    return place.startswith(("libc", "libpthread")) and called in _SYSTEM_CALLS
+
+
+@cache
+def _step(frame: str, compiled: tuple[str, ...]) -> str | None:
+    """The step of one frame; None if it works for its caller, as the interpreter does."""
+    match = _FRAME.fullmatch(frame)
+    if match is None:
+        return None
+    place = match["place"].partition(":")[0]
+    if _COMPILED.match(match["name"]):
+        place = _module(_COMPILED.sub("", match["name"]), compiled)
+    elif place.endswith(".py"):
+        place = _OURS.sub("", place)
+    else:
+        place = Path(place).name
+    return next((step for step, places in STEPS.items() if place.startswith(places)), None)
+
+
+def _module(function: str, compiled: Sequence[str]) -> str:
+    """The module of a function that mypyc has compiled. Its name in C begins with as many of the last
+    parts of the module's name as tell it apart from the others: ``peers___queue___PeerQueue___put``."""
+    parts = function.split("___")
+    for length in range(len(parts) - 1, 0, -1):
+        ending = "/" + "/".join(parts[:length])
+        for module in compiled:
+            if f"/{module}".endswith(ending):
+                return module
+    return ""
+
+
+def compiled_modules() -> list[str]:
+    """The compiled modules of this installation, as ``shards/engine/engine``."""
+    home = Path(__file__).parents[3]
+    return [str(file.relative_to(home)).partition(".")[0] for file in home.rglob("*.so")]

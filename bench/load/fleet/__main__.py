@@ -1,0 +1,35 @@
+"""The load of idle lock holders: ``python -m quorate.bench.fleet --target URL --pids 1,2,3 --workload hold``.
+
+It prints a :class:`~quorate.bench.load.runs.results.Load` as its last line.
+"""
+
+from __future__ import annotations
+
+import argparse
+
+import trio
+
+from quorate.bench.load.fleet.holding import measure
+from quorate.bench.load.fleet.systems import SYSTEMS
+from quorate.bench.load.runs.recording import LoaderArguments, conclude, print_begun, print_ended
+from quorate.bench.load.runs.results import Load
+from quorate.bench.load.runs.workloads import HOLDING
+from quorate.primitives.errors import QuorateError
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--system", choices=SYSTEMS, default="quorate")
+    own, others = parser.parse_known_args()
+    about = f"Hold a lock in each of --clients. --system names the servers: {', '.join(SYSTEMS)}."
+    arguments = LoaderArguments.parse("quorate.bench.fleet", about, HOLDING, others, spreads=True)
+
+    def run() -> Load:
+        return trio.run(measure, SYSTEMS[own.system](arguments.target), arguments, print_begun, print_ended)
+
+    conclude(arguments.shape.workload, run, (QuorateError, ValueError))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,229 @@
+"""Lock holders without an event loop, for fleets that would otherwise take the servers' processors.
+
+Each holder is the session of the Python client, so it renews its lease, reconnects and gives up its lock as
+that client does. One epoll and one heap of timers drive all of them. There is no TLS, and a
+holder keeps a lock that was deleted.
+"""
+
+from __future__ import annotations
+
+import heapq
+import os
+import select
+import socket
+import sys
+import time
+from collections import deque
+from collections.abc import Callable
+from functools import cache, partial
+from random import Random
+from typing import Any, Final
+
+from quorate.bench.load.fleet.checks import SESSION_SECONDS, Checked, print_checked, run_holders
+from quorate.bench.load.fleet.clients import AT_ONCE
+from quorate.bench.load.fleet.files import allow_clients
+from quorate.bench.load.runs.recording import LoadFailed, settle_process
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
+from quorate.primitives.wire.records import U64
+from quorate.router.addresses import parse_url, split_address
+from quorate.router.client.driver import boottime_ms
+from quorate.router.session.calls import Call
+from quorate.router.session.core import SessionCore
+from quorate.router.session.leases import SlotLease
+from quorate.router.session.settings import SessionSettings
+
+MODULE: Final = "quorate.bench.load.fleet.bare_holders"
+CLIENTS_EACH: Final = 5000
+"""A busy host gives each process an equal share of its processors, so more of them would starve the nodes."""
+_POLLS_A_TURN: Final = 100
+"""Of sockets, and of timers. A session whose answer lies unread takes its node for silent, and one whose
+timer is late sends no keepalive. So neither may wait for all of the others."""
+_READ_BYTES: Final = 64 << 10
+
+
+class _Loop:
+    """Calls back for sockets and timers."""
+
+    def __init__(self) -> None:
+        self._epoll: Final = select.epoll()
+        self._callbacks: Final[dict[int, Callable[[], None]]] = {}
+        self.timers: Final[list[tuple[int, int]]] = []
+        """A heap of times, each with the number of a holder."""
+        self.holders: Final[list[_Holder]] = []
+
+    def watch(self, fd: int, events: int, callback: Callable[[], None]) -> None:
+        (self._epoll.modify if fd in self._callbacks else self._epoll.register)(fd, events)
+        self._callbacks[fd] = callback
+
+    def close(self, link: socket.socket) -> None:
+        del self._callbacks[link.fileno()]
+        link.close()
+
+    def turn(self) -> None:
+        """Waits for sockets until the next timer, and handles both."""
+        timers, callbacks = self.timers, self._callbacks
+        wait_s = max(0, timers[0][0] - boottime_ms()) / 1000 if timers else None
+        for fd, callback in [(fd, callbacks[fd]) for fd, _ in self._epoll.poll(wait_s, _POLLS_A_TURN)]:
+            if callbacks.get(fd) is callback:  # An earlier callback may have closed it.
+                callback()
+        now_ms, polls = boottime_ms(), 0
+        while timers and timers[0][0] <= now_ms and polls < _POLLS_A_TURN:
+            due_ms, number = heapq.heappop(timers)
+            if self.holders[number].wake_ms == due_ms:
+                self.holders[number].poll()
+                polls += 1
+
+    def for_each(self, begin: Callable[[_Holder, Callable[[], None]], None]) -> None:
+        """Calls ``begin`` for each holder, with a function to call at its end. Waits for all of them."""
+        waiting, running = deque(self.holders), set[_Holder]()
+        while waiting or running:
+            while waiting and len(running) < AT_ONCE:
+                running.add(holder := waiting.popleft())
+                begin(holder, partial(running.remove, holder))
+            self.turn()
+
+
+class _Holder:
+    """A session with its sockets and its lock."""
+
+    def __init__(self, loop: _Loop, core: SessionCore, lock: Reference) -> None:
+        self._loop: Final = loop
+        self._number: Final = len(loop.holders)
+        self._core: Final = core
+        self._lock: Final = lock
+        self._sockets: Final[dict[int, socket.socket]] = {}
+        self._lease: SlotLease | None = None
+        self._token = 0
+        self.wake_ms = -1
+        self.is_lost = False
+        self.answered = 0.0
+        """When the last check ended, by ``perf_counter``."""
+
+    def acquire(self, done: Callable[[], None]) -> None:
+        def granted(call: Call) -> None:
+            answer, self._lease = call.unwrap(), self._core.slot_lease(call.slot)
+            if answer is None or answer.code != Code.OK or self._lease is None:
+                raise LoadFailed(f"the lock {self._lock.name} was not granted")
+            self._lease.hold()
+            (self._token,) = U64.unpack(answer.result)
+            done()
+
+        self._core.command(boottime_ms(), self._lock, Op.ACQUIRE, [], deferred=True, token=granted)
+        self.poll()
+
+    def check(self, done: Callable[[], None]) -> None:
+        def answered(call: Call) -> None:
+            answer, self.answered = call.unwrap(), time.perf_counter()
+            token = HOLDING.unpack(answer.result)[1] if answer and answer.code == Code.OK else None
+            is_alive = self._lease is not None and self._lease.clock.is_alive(boottime_ms())
+            self.is_lost = token != self._token or not is_alive
+            done()
+
+        self._core.query(boottime_ms(), self._lock, QueryOp.HOLDER, [], token=answered)
+        self.poll()
+
+    def poll(self) -> None:
+        """Does what the session asks for."""
+        now_ms = boottime_ms()
+        out = self._core.poll(now_ms)
+        broken = [connection for connection, data in out.frames if not self._send(connection, data)]
+        for connection in out.close:
+            self._close(connection)
+        for connection, address in out.dial:
+            self._dial(connection, address)
+        for call in out.finished:
+            if call.token is not None:
+                call.token(call)
+        if self._core.denied is not None:
+            raise self._core.denied
+        wake_ms = max(out.wake_ms, now_ms + 1)
+        if wake_ms != self.wake_ms:
+            self.wake_ms = wake_ms
+            heapq.heappush(self._loop.timers, (wake_ms, self._number))
+        for connection in broken:
+            self._lose(connection)
+
+    def _send(self, connection: int, data: bytes) -> bool:
+        """Returns whether the connection works. A holder sends too little to fill one that does."""
+        try:
+            return connection in self._sockets and self._sockets[connection].send(data) == len(data)
+        except OSError:
+            return False
+
+    def _dial(self, connection: int, address: str) -> None:
+        family, place = _resolve(address)
+        link = self._sockets[connection] = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        link.connect_ex(place)  # A socket that could not connect becomes writable too.
+        self._loop.watch(link.fileno(), select.EPOLLOUT, partial(self._dialled, connection))
+
+    def _dialled(self, connection: int) -> None:
+        link = self._sockets[connection]
+        if link.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self._lose(connection)
+            return
+        self._loop.watch(link.fileno(), select.EPOLLIN, partial(self._receive, connection))
+        self._core.connected(boottime_ms(), connection)
+        self.poll()
+
+    def _receive(self, connection: int) -> None:
+        try:
+            data = self._sockets[connection].recv(_READ_BYTES)
+        except ConnectionError:
+            data = b""
+        if data:
+            self._core.received(boottime_ms(), connection, data)
+            self.poll()
+        else:
+            self._lose(connection)
+
+    def _lose(self, connection: int) -> None:
+        self._close(connection)
+        self._core.disconnected(boottime_ms(), connection)
+        self.poll()
+
+    def _close(self, connection: int) -> None:
+        link = self._sockets.pop(connection, None)
+        if link is not None:
+            self._loop.close(link)
+
+
+@cache
+def _resolve(address: str) -> tuple[socket.AddressFamily, Any]:
+    family, _, _, _, place = socket.getaddrinfo(*split_address(address), type=socket.SOCK_STREAM)[0]
+    return family, place
+
+
+def _run(url: str, count: int, prefix: str) -> None:
+    cluster, loop, random = parse_url(url), _Loop(), Random()
+    allow_clients(count, len(cluster.addresses))
+    settings = SessionSettings(timeout_ms=SESSION_SECONDS * 1000)
+    for number in range(count):
+        core = SessionCore(random.randbytes(16), cluster.addresses, random, name=MODULE, settings=settings)
+        lock = Reference(cluster.namespace, f"{prefix}{number}", LockMachine.TYPE, 0, None)
+        loop.holders.append(_Holder(loop, core, lock))
+    asked = bytearray()
+
+    def read() -> None:
+        data = os.read(sys.stdin.fileno(), _READ_BYTES)
+        if not data:
+            sys.exit()
+        asked.extend(data)
+
+    loop.watch(sys.stdin.fileno(), select.EPOLLIN, read)
+    loop.for_each(_Holder.acquire)
+    settle_process()  # Otherwise the garbage collector walks through all sessions while leases run out.
+    while True:
+        while b"\n" not in asked:
+            loop.turn()
+        del asked[: asked.index(b"\n") + 1]
+        began = time.perf_counter()
+        loop.for_each(_Holder.check)
+        seconds = [holder.answered - began for holder in loop.holders]
+        print_checked(Checked(seconds, sum(holder.is_lost for holder in loop.holders)))
+
+
+if __name__ == "__main__":
+    run_holders(MODULE, _run)

@@ -1,0 +1,137 @@
+"""Starts processes of lock holders, and has them check their locks.
+
+Such a process gets ``--target``, ``--clients``, and ``--holders`` with the prefix of its locks' names. Each
+of its clients acquires a lock. For each line on standard input, every client then reads its lock
+linearizably, and the process prints a :class:`Checked`. It exits at the end of its input, so it never
+outlives the load.
+"""
+
+from __future__ import annotations
+
+import argparse
+import subprocess
+import sys
+import traceback
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from tempfile import TemporaryFile
+from typing import IO, Final
+
+import msgspec
+import trio
+
+from quorate.bench.load.runs.recording import LoadFailed, first_cause, settle_process
+from quorate.bench.load.runs.runner import last_words
+
+SESSION_SECONDS: Final = 10
+"""The session timeout of every holder: the default of Quorate's client."""
+CLIENTS_EACH: Final = 1000
+"""The most clients of one process."""
+
+
+class Checked(msgspec.Struct, frozen=True):
+    """The result of one check."""
+
+    seconds: list[float]
+    """How long each client waited for its answer."""
+    lost: int
+    """Locks that are lost by now, according to their client or to the cluster."""
+    errors: int = 0
+    """Calls that failed and were repeated."""
+
+
+def print_checked(checked: Checked) -> None:
+    """Answers the load, in a process of holders."""
+    sys.stdout.write(msgspec.json.encode(checked).decode() + "\n")
+    sys.stdout.flush()
+
+
+def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
+    """Runs the command line of such a process. ``hold`` takes the values of its three options."""
+    parser = argparse.ArgumentParser(prog=f"python -m {module}", description="Hold a lock in each client.")
+    parser.add_argument("--target", required=True, help="URL of the cluster")
+    parser.add_argument("--clients", required=True, type=int)
+    parser.add_argument("--holders", required=True, help="prefix of the locks' names")
+    given = parser.parse_args()
+    settle_process()
+    try:
+        hold(given.target, given.clients, given.holders)
+    except Exception as error:
+        # The load reports only the last line, which in the traceback of a group says nothing.
+        traceback.print_exception(error)
+        cause = first_cause(error)
+        where = traceback.extract_tb(cause.__traceback__)[-1]
+        sys.exit(f"{cause!r} at {where.filename}:{where.lineno}")
+
+
+class Holders:
+    """The processes of all holders."""
+
+    def __init__(self, processes: Sequence[tuple[trio.Process, IO[bytes]]]) -> None:
+        """``processes``: each with the file that has its standard error."""
+        self._processes: Final = processes
+
+    async def check(self) -> Checked:
+        """Waits until every client has acquired its lock, and has then been answered about it. Raises
+        LoadFailed, in a group, if a process has exited."""
+        found: list[Checked] = []
+
+        async def ask(process: trio.Process, errors: IO[bytes]) -> None:
+            line = await _answer(process)
+            if line is None:
+                code = await process.wait()
+                raise LoadFailed(f"a process of holders exited with code {code}: {last_words(errors)}")
+            found.append(msgspec.json.decode(line, type=Checked))
+
+        async with trio.open_nursery() as nursery:
+            for process, errors in self._processes:
+                nursery.start_soon(ask, process, errors)
+        seconds = [waited for one in found for waited in one.seconds]
+        return Checked(seconds, sum(one.lost for one in found), sum(one.errors for one in found))
+
+
+async def _answer(process: trio.Process) -> bytes | None:
+    """Asks a process for a check. Returns its line, or None if it has exited."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    try:
+        await process.stdin.send_all(b"check\n")
+    except trio.BrokenResourceError:
+        return None
+    line = b""
+    async for data in process.stdout:
+        line += data
+        if line.endswith(b"\n"):
+            return line
+    return None
+
+
+@asynccontextmanager
+async def started(
+    program: Sequence[str], target: str, clients: int, clients_each: int = CLIENTS_EACH
+) -> AsyncIterator[Holders]:
+    """Runs processes of ``program`` with ``clients`` holders in all, for a block. Then it kills them, so
+    their locks expire with their sessions. Raises OSError."""
+    async with AsyncExitStack() as stack:
+        processes = []
+        for first in range(0, clients, clients_each):
+            count = min(clients_each, clients - first)
+            options = ["--target", target, "--clients", f"{count}", "--holders", f"bench-held-{first}-"]
+            processes.append(await stack.enter_async_context(_running([*program, *options])))
+        yield Holders(processes)
+
+
+@asynccontextmanager
+async def _running(command: Sequence[str]) -> AsyncIterator[tuple[trio.Process, IO[bytes]]]:
+    with TemporaryFile() as errors:
+        process = await trio.lowlevel.open_process(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors
+        )
+        try:
+            yield process, errors
+        finally:
+            process.kill()
+            with trio.CancelScope(shield=True):
+                await process.wait()
+                for stream in filter(None, (process.stdin, process.stdout)):
+                    await stream.aclose()

@@ -1,0 +1,79 @@
+"""Connects and registers many clients of Quorate in one process. It runs on trio and on asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import count
+from typing import Final
+
+import anyio
+from anyio.abc import TaskStatus
+
+from quorate.bench.load.fleet.files import allow_clients
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.results import Shape
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import Client, connect
+from quorate.router.slots import slot_of_name
+
+CLIENT_SECONDS: Final = 0.05
+"""The timeout of a load grows by this for each client."""
+AT_ONCE: Final = 64
+"""How many clients of a process make their first calls, or check their locks, at the same time."""
+_WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv")
+_READ_EVERYWHERE: Final = ("read", "read-sequential")
+"""Workloads in which a caller's random keys may lead it to every group."""
+
+
+@asynccontextmanager
+async def connected(url: str, number: int, session_timeout: float = 10.0) -> AsyncIterator[list[Client]]:
+    """Opens ``number`` clients one after the other for a block, and closes them concurrently. Raises
+    LoadFailed if the process may not open so many connections."""
+    allow_clients(number, len(parse_url(url).addresses))
+    is_over = anyio.Event()
+
+    async def keep(*, task_status: TaskStatus[Client]) -> None:
+        async with connect(url, session_timeout=session_timeout) as client:
+            await client.shard_map()  # Thousands of clients that connect at once would time out, and retry.
+            task_status.started(client)
+            await is_over.wait()
+
+    async with anyio.create_task_group() as tasks:
+        yield [await tasks.start(keep) for _ in range(number)]
+        is_over.set()
+
+
+async def register(clients: Sequence[Client], operations: Sequence[Operation], shape: Shape) -> None:
+    """Makes the first calls of each client, which cost more than later ones: a client connects to a node at
+    its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n`` modulo
+    their number."""
+    names = await _name_in_each_group(clients[0])
+    turns = anyio.Semaphore(AT_ONCE)
+
+    async def begin(number: int) -> None:
+        async with turns:
+            for name in names:
+                entries = clients[number].map(name, pinned=True)
+                if shape.workload in _WRITE_EVERYWHERE:
+                    await entries.put(0, 0)
+                elif shape.workload in _READ_EVERYWHERE:
+                    await entries.get(0)
+            for operation in operations[number :: len(clients)]:
+                await operation()
+
+    async with anyio.create_task_group() as tasks:
+        for number in range(len(clients)):
+            tasks.start_soon(begin, number)
+
+
+async def _name_in_each_group(client: Client) -> list[str]:
+    """Names of pinned maps, one in each group that has slots."""
+    shard_map = await client.shard_map()
+    groups = set(shard_map.owners)
+    found: dict[int, str] = {}
+    numbers = count()
+    while len(found) < len(groups):
+        name = f"bench-register-{next(numbers)}"
+        found.setdefault(shard_map.group(slot_of_name(shard_map.salt, client.namespace, name)), name)
+    return list(found.values())

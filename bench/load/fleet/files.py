@@ -1,0 +1,37 @@
+"""Checks that the load and the servers may open enough files for a number of clients."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.bench.load.runs.fanout import allow_files
+from quorate.bench.load.runs.recording import LoadFailed
+
+_OTHER_FILES: Final = 200
+"""Open files of a load besides the connections of its clients."""
+_SERVER_FILES: Final = 1024
+"""Open files that a server keeps for its store and its peers."""
+
+
+def allow_clients(count: int, connections: int = 3) -> None:
+    """Lets this process open ``connections`` for each of ``count`` clients. Raises LoadFailed if it may
+    not."""
+    allow_files(count * connections + _OTHER_FILES)
+
+
+def check_servers(pids: Iterable[int], clients: int) -> None:
+    """Raises LoadFailed if a server may not accept a connection of each client. The clients that it refuses
+    would wait forever."""
+    # All clients have one address, to which a node of Quorate gives nine tenths of its connections. A node
+    # with a low limit keeps three quarters of it for itself.
+    connections = clients + clients // 9 + 1
+    needed = min(connections + _SERVER_FILES, 4 * connections)
+    for pid in pids:
+        allowed, _ = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+        if allowed != resource.RLIM_INFINITY and allowed < needed:
+            raise LoadFailed(
+                f"--clients {clients}: each server needs {needed} open files, and {allowed} are allowed; "
+                "raise ulimit -Hn, or choose fewer clients"
+            )

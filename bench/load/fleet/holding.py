@@ -1,0 +1,135 @@
+"""Measures servers while many clients hold a lock each: when all is idle, and when servers exit."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.bench.load.fleet import checks
+from quorate.bench.load.fleet.checks import SESSION_SECONDS, Checked, Holders
+from quorate.bench.load.fleet.clients import CLIENT_SECONDS
+from quorate.bench.load.fleet.files import check_servers
+from quorate.bench.load.fleet.systems import System
+from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFailed
+from quorate.bench.load.runs.recovery import wait_for_successor
+from quorate.bench.load.runs.results import Load
+from quorate.bench.load.runs.sampling import command_line, resident_mb, spent
+from quorate.bench.load.runs.workloads import WORKLOADS
+
+EXPIRY_SECONDS: Final = SESSION_SECONDS + 2.0
+"""After this time, a session that is no longer renewed has lost its lock."""
+CHECK_SECONDS: Final = 60.0
+"""For all clients to be answered, besides ``CLIENT_SECONDS`` for each."""
+EXIT_SECONDS: Final = 60.0
+"""For a server to exit after a signal."""
+_LOOK_SECONDS: Final = 0.005
+_POLL_SECONDS: Final = 0.2
+"""Between two searches for a new server. More of them would take CPU time from the clients that reconnect."""
+
+
+async def measure(
+    system: System, arguments: LoaderArguments, begun: Callable[[], None], ended: Callable[[], None]
+) -> Load:
+    """Runs a workload of lock holders. An operation is a second for which one idle client held its lock.
+    Latencies are those of the checks after a server exited, or in ``hold`` of the last check. Raises
+    LoadFailed or OSError, perhaps in a group."""
+    shape, pids = arguments.shape, arguments.pids
+    if len(pids) != len(system.addresses):
+        count = len(system.addresses)
+        raise LoadFailed(f"{shape.workload} needs --pids, one for each of {count} servers, not {len(pids)}")
+    check_servers(pids, shape.clients)
+    before_mb = sum(map(resident_mb, pids))
+    processes = checks.started(system.program, arguments.target, shape.clients, system.clients_each)
+    async with processes as holders:
+        fleet = Fleet(system, holders, pids, shape.clients)
+        await fleet.check()
+        await trio.sleep(arguments.warm_up)
+        begun()
+        cpu, began = _cpu_seconds(pids), time.perf_counter()
+        await trio.sleep(arguments.seconds)
+        cpu, seconds = _cpu_seconds(pids) - cpu, time.perf_counter() - began
+        grown_mb = sum(map(resident_mb, pids)) - before_mb
+        extra = {"servers_cores": cpu / seconds, "per_client_bytes": 1e6 * grown_mb / shape.clients}
+        if WORKLOADS[shape.workload].ends_servers:
+            await fleet.disturb(kills=shape.workload == "hold-kill")
+            extra.update(served_s=fleet.served_s, serving_s=fleet.serving_s)
+            await trio.sleep(EXPIRY_SECONDS)
+        ended()
+        last = await fleet.check()
+    latencies = Latencies()
+    latencies.seconds.extend(fleet.waits or last.seconds)
+    extra["locks_lost"] = last.lost
+    return latencies.load(max(round(shape.clients * seconds), 1), seconds, fleet.errors, extra=extra)
+
+
+def _cpu_seconds(pids: Sequence[int]) -> float:
+    return sum(spent(pid).cpu_seconds for pid in pids)
+
+
+class Fleet:
+    """The holders and their servers."""
+
+    def __init__(self, system: System, holders: Holders, pids: Sequence[int], clients: int) -> None:
+        self._system: Final = system
+        self._holders: Final = holders
+        self._pids: Final = pids
+        self._check_seconds: Final = CHECK_SECONDS + CLIENT_SECONDS * clients
+        self.errors = 0
+        """Calls of checks that failed and were repeated."""
+        self.waits: Final[list[float]] = []
+        """How long each client waited for an answer after each exit of a server."""
+        self.served_s = 0.0
+        """The longest time from the exit of a server until all clients were answered."""
+        self.serving_s = 0.0
+        """The longest time from the start of a new process until it served."""
+
+    async def check(self) -> Checked:
+        """Has every client check its lock. Raises LoadFailed, perhaps in a group."""
+        with trio.move_on_after(self._check_seconds):
+            found = await self._holders.check()
+            self.errors += found.errors
+            return found
+        raise LoadFailed(f"not all clients were answered within {self._check_seconds:.0f} s")
+
+    async def disturb(self, *, kills: bool) -> None:
+        """Kills the leading server, or else stops each server in turn. The harness restarts them. Raises
+        LoadFailed, perhaps in a group."""
+        if kills:
+            await self._replace(await self._system.leader(), signal.SIGKILL)
+        else:
+            for server in range(len(self._pids)):
+                await self._replace(server, signal.SIGTERM)
+
+    async def _replace(self, server: int, number: signal.Signals) -> None:
+        """Ends a server. Waits until all clients have been answered, and its successor serves."""
+        pid, serves = self._pids[server], partial(self._system.serves, self._system.addresses[server])
+        command = command_line(pid)
+        os.kill(pid, number)
+        await _until_exit(pid)
+        exited = time.perf_counter()
+
+        async def check() -> None:
+            self.waits.extend((await self.check()).seconds)
+            self.served_s = max(self.served_s, time.perf_counter() - exited)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(check)
+            serving_s = await wait_for_successor(command, pid, serves, _POLL_SECONDS)
+        self.serving_s = max(self.serving_s, serving_s)
+
+
+async def _until_exit(pid: int) -> None:
+    with trio.move_on_after(EXIT_SECONDS):
+        while True:
+            try:
+                spent(pid)
+            except ProcessLookupError:
+                return
+            await trio.sleep(_LOOK_SECONDS)
+    raise LoadFailed(f"the server with pid {pid} did not exit within {EXIT_SECONDS:g} s")

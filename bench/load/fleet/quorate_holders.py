@@ -1,0 +1,65 @@
+"""A process of Quorate's clients that hold a lock each, as :mod:`quorate.bench.load.fleet.checks` describes
+it."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from typing import Final
+
+import trio
+
+from quorate.bench.load.fleet.checks import SESSION_SECONDS, Checked, print_checked, run_holders
+from quorate.bench.load.fleet.clients import AT_ONCE, connected
+from quorate.primitives.types.lock.handle import Grant, Lock
+
+MODULE: Final = "quorate.bench.load.fleet.quorate_holders"
+
+
+async def _hold(url: str, count: int, prefix: str, asked: trio.Semaphore) -> None:
+    held: list[tuple[Lock, Grant]] = []
+    turns = trio.Semaphore(AT_ONCE)
+
+    async def acquire(lock: Lock) -> None:
+        async with turns:
+            held.append((lock, await lock.acquire()))
+
+    async with connected(url, count, session_timeout=SESSION_SECONDS) as clients:
+        async with trio.open_nursery() as nursery:
+            for number, client in enumerate(clients):
+                nursery.start_soon(acquire, client.lock(f"{prefix}{number}"))
+        while True:
+            await asked.acquire()
+            print_checked(await _check(held))
+
+
+async def _check(held: list[tuple[Lock, Grant]]) -> Checked:
+    began, seconds, lost = time.perf_counter(), list[float](), 0
+    turns = trio.Semaphore(AT_ONCE)  # All at once would delay the keepalives, and cause the losses it counts.
+
+    async def check(lock: Lock, grant: Grant) -> None:
+        nonlocal lost
+        async with turns:
+            holder = await lock.holder()
+        seconds.append(time.perf_counter() - began)
+        lost += bool(grant.lost) or holder is None or holder.token != grant.token
+
+    async with trio.open_nursery() as nursery:
+        for lock, grant in held:
+            nursery.start_soon(check, lock, grant)
+    return Checked(seconds, lost)
+
+
+async def _run(url: str, count: int, prefix: str) -> None:
+    asked = trio.Semaphore(0)
+    async with trio.open_nursery() as nursery, trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
+        nursery.start_soon(_hold, url, count, prefix, asked)
+        async for data in stdin:
+            for _ in range(data.count(b"\n")):
+                asked.release()
+        nursery.cancel_scope.cancel()
+
+
+if __name__ == "__main__":
+    run_holders(MODULE, lambda url, count, prefix: trio.run(_run, url, count, prefix))

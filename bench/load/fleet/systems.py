@@ -1,0 +1,72 @@
+"""The systems with lock holders: the program that runs the holders, and questions to the servers."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.bench.load.fleet import bare_holders, quorate_holders
+from quorate.bench.load.fleet.checks import CLIENTS_EACH
+from quorate.bench.load.peers.catalog import ETCD_PROGRAM
+from quorate.bench.load.peers.etcd_server import etcd_leads, etcd_serves
+from quorate.bench.load.peers.loading import affirms, find_leader
+from quorate.bench.load.runs import scenarios
+from quorate.bench.load.runs.recording import LoadFailed
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import connect
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """A running cluster."""
+
+    program: Sequence[str]
+    """Starts a process of holders."""
+    addresses: Sequence[str]
+    """Of the servers, in the order of their processes."""
+    leader: Callable[[], Awaitable[int]]
+    """Finds the index of the server that leads the most locks. Raises LoadFailed."""
+    serves: Callable[[str], Awaitable[bool]]
+    """Whether the server at an address serves."""
+    clients_each: int = CLIENTS_EACH
+    """The most clients of one process."""
+
+
+def _quorate(holders: str, clients_each: int, url: str) -> System:
+    cluster = parse_url(url)
+
+    async def leader() -> int:
+        async with connect(url) as client:
+            status = await client.status()
+        addresses = {node["node"]: node["client"] for node in status["nodes"]}
+        led = Counter(addresses.get(group["leader"]) for group in status["groups"])
+        busiest = max(cluster.addresses, key=lambda address: led[address])
+        if not led[busiest]:
+            raise LoadFailed(f"none of {', '.join(cluster.addresses)} leads a group")
+        return cluster.addresses.index(busiest)
+
+    program = (sys.executable, "-P", "-m", holders)
+    serves = partial(scenarios.serves, tls=cluster.tls)
+    return System(program, cluster.addresses, leader, serves, clients_each)
+
+
+def _etcd(target: str) -> System:
+    addresses = target.split(",")
+    return System(
+        (str(ETCD_PROGRAM),), addresses, partial(find_leader, etcd_leads, addresses),
+        lambda address: trio.to_thread.run_sync(affirms, etcd_serves, address),
+    )
+
+
+SYSTEMS: Final[dict[str, Callable[[str], System]]] = {
+    "quorate": partial(_quorate, quorate_holders.MODULE, CLIENTS_EACH),
+    "quorate-bare": partial(_quorate, bare_holders.MODULE, bare_holders.CLIENTS_EACH),
+    "etcd": _etcd,
+}
+"""By name. Each takes the target of the load."""

@@ -1,0 +1,122 @@
+"""One node with a large state: time to write it, disk, memory, and the time to serve again."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+from typing import Final
+
+import trio
+
+from quorate.bench.harness.nodes.measured import Nodes, nodes
+from quorate.bench.harness.programs.arguments import say
+from quorate.bench.load.growth.options import Options, SectionFailed, require_space
+from quorate.bench.load.growth.results import Restart, State
+from quorate.bench.load.runs.sampling import resident_mb
+from quorate.bench.load.runs.scratch import a_directory
+from quorate.primitives.types.map.handle import Map
+from quorate.router.client.client import connect
+
+NODE: Final = "n1"
+WRITERS: Final = 8
+"""Calls of ``put_many`` under way."""
+BATCH_BYTES: Final = 2 << 20
+BATCH_ENTRIES: Final = 2000
+READS: Final = 2000
+READERS: Final = 16
+NEEDED: Final = 3.0
+"""Disk space that may be needed for a while, in multiples of the values."""
+SAY_SECONDS: Final = 5.0
+
+
+def measure(options: Options) -> Iterator[State]:
+    """Measures each size on a new node. Raises SectionFailed or RuntimeError."""
+    for entries, value_bytes in options.states:
+        with a_directory(options.data) as directory:
+            require_space(directory, NEEDED * entries * value_bytes)
+            with nodes(options.port, options.groups, 1, directory) as cluster:
+                yield _measure(cluster, entries, value_bytes)
+
+
+def _measure(cluster: Nodes, entries: int, value_bytes: int) -> State:
+    say(f"state: writing {entries:,} entries of {value_bytes:,} bytes to one node")
+    took = cluster.run(fill, cluster.url(NODE), entries, value_bytes)
+    pid = cluster.pid(NODE)
+    found = State(
+        entries=entries, value_bytes=value_bytes, written_s=took, disk_mb=size_mb(cluster.data),
+        resident_mb=resident_mb(pid), peak_mb=peak_mb(pid), restarts=[],
+    )
+    say(f"state: {took:.1f} s, {found.disk_mb:,.0f} MB on disk, {found.resident_mb:.0f} MB of memory")
+    for number in (signal.SIGKILL, signal.SIGTERM):
+        cluster.end(NODE, number)
+        ready_s = cluster.serve(NODE)
+        pid, name = cluster.pid(NODE), number.name.removeprefix("SIG")
+        before_mb = resident_mb(pid)
+        cluster.run(read_samples, cluster.url(NODE), entries)
+        say(f"state: ready {ready_s:.2f} s after a restart ({name}), with {before_mb:.0f} MB of memory")
+        found.restarts.append(
+            Restart(signal=name, ready_s=ready_s, resident_mb=before_mb, read_mb=resident_mb(pid))
+        )
+    return found
+
+
+def _key(number: int) -> str:
+    return f"key-{number:08}"
+
+
+async def fill(url: str, entries: int, value_bytes: int, name: str = "words") -> float:
+    """Writes random values to a map, many in each call. Returns the seconds that it took."""
+    size = max(1, min(BATCH_ENTRIES, BATCH_BYTES // value_bytes))
+    lows, random = iter(range(0, entries, size)), Random(1)
+    began = said = time.monotonic()
+
+    async def write(words: Map) -> None:
+        nonlocal said
+        for low in lows:
+            numbers = range(low, min(low + size, entries))
+            await words.put_many({_key(number): random.randbytes(value_bytes) for number in numbers})
+            if time.monotonic() - said > SAY_SECONDS:
+                said = time.monotonic()
+                say(f"{name}: {low / entries:.0%} written after {said - began:.0f} s")
+
+    async with connect(url) as client, trio.open_nursery() as nursery:
+        for _ in range(WRITERS):
+            nursery.start_soon(write, client.map(name))
+    return time.monotonic() - began
+
+
+async def read_samples(url: str, entries: int, name: str = "words") -> None:
+    """Reads entries from all over a map. Raises SectionFailed if one is missing."""
+    numbers = iter(range(0, entries, max(entries // READS, 1)))
+    missing = []
+
+    async def get(words: Map) -> None:
+        for number in numbers:
+            if await words.get(_key(number)) is None:
+                missing.append(number)
+
+    async with connect(url) as client, trio.open_nursery() as nursery:
+        for _ in range(READERS):
+            nursery.start_soon(get, client.map(name))
+    if missing:
+        raise SectionFailed(f"{len(missing)} entries were lost by a restart, the first is {missing[0]}")
+
+
+def size_mb(path: Path) -> float:
+    """The size of all files in a directory, while a database may replace some."""
+    total = 0
+    for one in path.rglob("*"):
+        try:
+            total += one.stat().st_size if one.is_file() else 0
+        except FileNotFoundError:
+            continue
+    return total / 1e6
+
+
+def peak_mb(pid: int) -> float:
+    """The largest resident memory that a process has had."""
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(status.split("VmHWM:")[1].split()[0]) * 1024 / 1e6

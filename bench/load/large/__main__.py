@@ -1,0 +1,139 @@
+"""What a cluster with very many nodes and groups would do, by the planner and the cluster's state alone.
+
+``python -m quorate.bench.large`` founds one in memory, and prints how evenly it is spread, the size of its
+shard map, and what losing a zone costs: replicas that move, records in group 0, and the balance afterwards.
+It starts no nodes. A real cluster has at most one group for each of the 16,384 slots.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final, TypeVar
+
+from quorate.bench.harness.programs.arguments import count
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.shards.engine.balancing.planner import place_new_group, plan
+from quorate.shards.engine.balancing.preview import carried_out
+from quorate.shards.engine.balancing.steps import Limits, Observations
+from quorate.shards.replica.system.state import (
+    SYSTEM_VOTERS_MAX,
+    ClusterState,
+    Member,
+    NodeState,
+    PlacedReplica,
+    ReplicaRole,
+)
+
+T = TypeVar("T")
+VOTER, LEARNER = ReplicaRole.VOTER, ReplicaRole.LEARNER
+_CALM: Final = Observations({}, None, {})
+_ALL: Final = Limits(incoming=1 << 30, placements=1 << 30, moves=0)
+
+
+def founded(nodes: int, groups: int, zones: int) -> ClusterState:
+    """A cluster whose groups are placed by the planner. Nodes take turns in the zones."""
+    ids = [NodeId(node) for node in range(1, nodes + 1)]
+    infos = {
+        node: NodeInfo(
+            node, f"n{node}", f"10.0.0.{node}:7400", f"10.0.0.{node}:7500", node.to_bytes(16, "big")
+        )
+        for node in ids
+    }
+    members = {node: Member(node, labels=(("zone", f"z{node % zones}"),)) for node in ids}
+    system = tuple(
+        PlacedReplica(ReplicaId(node), node, VOTER if node <= SYSTEM_VOTERS_MAX else LEARNER) for node in ids
+    )
+    empty = ShardMap(1, bytes(16), bytes(16), infos, {}, [0] * SLOTS, [1] * SLOTS)
+    state = ClusterState(empty, LEVEL, members, {SYSTEM_GROUP: system}, {}, nodes + 1, 1, 1, 0, {}, {})
+    placements = {SYSTEM_GROUP: system}
+    next_replica = nodes + 1
+    for group, chosen in enumerate(place_new_group(state, _CALM, groups), start=1):
+        placements[GroupId(group)] = tuple(
+            PlacedReplica(ReplicaId(next_replica + at), node) for at, node in enumerate(chosen)
+        )
+        next_replica += len(chosen)
+    found = {
+        group: GroupInfo(group, tuple((one.replica, one.node) for one in placed))
+        for group, placed in placements.items()
+    }
+    owners = [1 + slot % groups for slot in range(SLOTS)]
+    shard_map = ShardMap(1, bytes(16), bytes(16), infos, found, owners, [1] * SLOTS)
+    return state._replace(
+        shard_map=shard_map, placements=placements, next_replica=next_replica, next_group=groups + 1
+    )
+
+
+def _spread(state: ClusterState) -> str:
+    """The fewest and the most replicas and leaderships of an active node."""
+    active = [node for node, member in state.members.items() if member.state == NodeState.ACTIVE]
+    replicas, leaderships = Counter[NodeId](), Counter[NodeId]()
+    for group, placed in state.placements.items():
+        if group != SYSTEM_GROUP:
+            replicas.update([one.node for one in placed])
+            leaderships[placed[0].node] += 1
+    had, led = [replicas[node] for node in active], [leaderships[node] for node in active]
+    return f"{min(had):,} to {max(had):,} replicas, {min(led):,} to {max(led):,} leaderships"
+
+
+def _timed(action: Callable[[], T]) -> tuple[T, float]:
+    began = time.process_time()
+    return action(), time.process_time() - began
+
+
+def _lose_zone(state: ClusterState) -> None:
+    """Replaces everything that was in one zone, and prints what that takes."""
+    zone = next(iter(state.members.values())).labels
+    lost = {node for node, member in state.members.items() if member.labels == zone}
+    members = {
+        node: member._replace(state=NodeState.LOST) if node in lost else member
+        for node, member in state.members.items()
+    }
+    state = state._replace(members=members)
+    changes = record_bytes = rounds = 0
+    seconds = 0.0
+    while True:
+        steps, took = _timed(lambda of=state: plan(of, _CALM, _ALL))  # type: ignore[misc]
+        seconds += took
+        if not steps:
+            break
+        rounds += 1
+        changes += len(steps)
+        record_bytes += sum(len(step.record) for step in steps)
+        state = carried_out(state, steps)
+    print(f"losing a zone       {len(lost)} nodes")
+    print(f"  in group 0        {changes:,} changes with {record_bytes:,} bytes")
+    print(f"  planning          {rounds} plans, {seconds:.1f} s of processor time together")
+    print(f"  each node then    {_spread(state)}")
+
+
+def main(given: Sequence[str] | None = None) -> int:
+    """Runs the command line and returns the exit code."""
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.large", description=__doc__)
+    parser.add_argument("--nodes", type=count, default=100, help="nodes, at least 4 (default: 100)")
+    parser.add_argument("--groups", type=count, default=100_000, help="groups (default: 100000)")
+    parser.add_argument("--zones", type=count, default=4, help="zones, at least 2 (default: 4)")
+    options = parser.parse_args(given)
+    if options.nodes < 4 or not 2 <= options.zones <= options.nodes:
+        parser.error("at least 4 nodes and 2 zones are needed, and no more zones than nodes")
+    state, took = _timed(lambda: founded(options.nodes, options.groups, options.zones))
+    print(f"cluster             {options.nodes} nodes in {options.zones} zones, {options.groups:,} groups")
+    print(f"  placing them      {took:.1f} s of processor time")
+    print(f"  each node         {_spread(state)}")
+    leaders = {group: placed[0].node for group, placed in state.placements.items()}
+    encoded, encoding = _timed(state.shard_map.with_leaders(leaders).encode)
+    _, decoding = _timed(lambda: ShardMap.decode(encoded))
+    print(f"shard map           {len(encoded):,} bytes; {1000 * encoding:.0f} ms to encode, "
+          f"{1000 * decoding:.0f} ms to decode")
+    _lose_zone(state)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

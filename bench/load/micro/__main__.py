@@ -1,0 +1,132 @@
+"""What single steps of a command cost, without network, disk and consensus.
+
+``python -m quorate.bench.micro`` prints microseconds of processor time for each command, the best of several
+runs. ``--instructions`` counts instructions with valgrind instead, which other programs do not disturb.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import product
+from typing import Final
+
+from rich.console import Console
+from rich.table import Table
+
+from quorate.bench.harness.programs.arguments import count
+from quorate.bench.load.micro.rounds import ROUNDS
+from quorate.bench.load.micro.steps import STEPS as SINGLE
+from quorate.bench.load.runs.recording import settle_process
+
+STEPS: Final = {**SINGLE, **ROUNDS}
+COUNTED: Final = (500, 1500)
+"""Commands in two runs under valgrind. Their difference leaves out what a run does only once."""
+_EXECUTED: Final = re.compile(r"I\s+refs:\s+([\d,]+)")
+
+
+def microseconds(step: str, count: int, repeats: int) -> float:
+    """Processor time for each command: the minimum of ``repeats`` runs."""
+    found = []
+    for _ in range(repeats):
+        sample = STEPS[step](count)
+        gc.collect()
+        began = time.process_time()
+        sample.run()
+        found.append((time.process_time() - began) / sample.commands)
+        sample.close()
+    return min(found) * 1e6
+
+
+def instructions(steps: Sequence[str]) -> list[float]:
+    """Instructions for each command of these steps."""
+    command = [
+        "valgrind", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null",
+        sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "quorate.bench.micro", "--forks",
+        *(f"--only={step}" for step in steps),
+    ]
+    environment = {**os.environ, "PYTHONHASHSEED": "0"}
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
+    counts = [int(found.replace(",", "")) for found in _EXECUTED.findall(done.stderr)]
+    if done.returncode or len(counts) != 6 * len(steps) + 1:
+        raise SystemExit(f"valgrind did not count every step: {done.stderr[-2000:]}")
+    # Each run has three counts: before it, after it, and after cleaning up.
+    runs = [counts[at + 1] - counts[at] for at in range(0, 6 * len(steps), 3)]
+    return [(many - few) / (COUNTED[1] - COUNTED[0]) for few, many in zip(runs[::2], runs[1::2], strict=True)]
+
+
+def _run_forks(steps: Sequence[str]) -> None:
+    """Ends a process before and after each run of a step. valgrind prints the count of each, which includes
+    that of its parent until the fork. So Python starts only once, which takes valgrind half a minute."""
+    for step, commands in product(steps, COUNTED):
+        if _in_fork(partial(_count_around, step, commands)):
+            raise SystemExit(f"the step {step!r} failed")
+
+
+def _count_around(step: str, commands: int) -> None:
+    sample = STEPS[step](commands)
+    _in_fork(lambda: None)
+    sample.run()
+    _in_fork(lambda: None)
+    sample.close()
+
+
+def _in_fork(work: Callable[[], None]) -> int:
+    """Does the work in a child process. Returns 0 unless it raised."""
+    child = os.fork()
+    if child:
+        return os.waitpid(child, 0)[1]
+    try:
+        work()
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+    os._exit(0)
+
+
+def _parser() -> argparse.ArgumentParser:
+    about = "Measure what the steps of a command cost."
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.micro", description=about)
+    parser.add_argument("--only", choices=list(STEPS), action="append", help="measure this step; repeatable")
+    parser.add_argument("--count", type=count, default=20_000, help="commands in each run (20,000)")
+    parser.add_argument("--repeats", type=count, default=5, help="runs, of which the best counts (5)")
+    parser.add_argument("--instructions", action="store_true", help="count instructions with valgrind")
+    parser.add_argument("--forks", action="store_true", help=argparse.SUPPRESS)
+    return parser
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = _parser()
+    arguments = parser.parse_args()
+    steps = arguments.only or list(STEPS)
+    if arguments.forks:
+        settle_process()
+        _run_forks(steps)
+        return
+    if arguments.instructions and shutil.which("valgrind") is None:
+        parser.error("--instructions needs valgrind, which is not installed")
+    settle_process()
+    unit = "instructions" if arguments.instructions else "µs"
+    shown = Table("step", unit, title="each command")
+    shown.columns[1].justify = "right"
+    costs = (
+        [f"{count:,.0f}" for count in instructions(steps)] if arguments.instructions
+        else [f"{microseconds(step, arguments.count, arguments.repeats):.2f}" for step in steps]
+    )
+    for step, cost in zip(steps, costs, strict=True):
+        shown.add_row(step, cost)
+    Console().print(shown)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,241 @@
+"""Rounds of a leading node and of a follower, as steps to measure.
+
+ThreeNodes engines on simulated disks serve a client that writes to every group with each frame. The input of
+one of them is recorded, and replayed on a new engine with a real store that is not synced. So only the rounds
+of that node are measured.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.load.micro.steps import ADDRESS, GROUPS, SYSTEM_CLOCK, Sample, Session
+from quorate.bench.verify.world.disk import Disk, SimStore
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import GroupId, NodeId, SlotId
+from quorate.router.shardmap import NodeInfo
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Store
+from quorate.shards.replica.system.placement import Founding
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.rocks import RocksStore
+
+NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
+FOUNDING: Final = Founding(
+    tuple(NodeInfo(node, f"n{node}", ADDRESS, ADDRESS, bytes((node,)) * 16) for node in NODES),
+    GROUPS, len(NODES), together=True, level=LEVEL,
+)
+TURN_MS: Final = 3
+TURNS_MAX: Final = 5_000
+"""After so many turns the preparation has failed."""
+
+Call = tuple[str, tuple[Any, ...]]
+"""A method of the engine, and its arguments."""
+
+
+class Heard(NamedTuple):
+    """The input of one round."""
+
+    now_ms: int
+    calls: list[Call]
+
+
+class ManualClock:
+    """A clock that the test sets."""
+
+    def __init__(self) -> None:
+        self.now_ms = 0
+
+    def monotonic_ms(self) -> int:
+        """The time."""
+        return self.now_ms
+
+    def monotonic_us(self) -> int:
+        """The time in microseconds. It costs what a real clock does."""
+        SYSTEM_CLOCK.monotonic_us()
+        return self.now_ms * 1000
+
+
+def _engine(node: NodeId, store: Store, clock: ManualClock) -> Engine:
+    engine = Engine(
+        node=node, boot_id=_boot(node), store=store, clock=clock, random=Random(node),
+        settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
+    )
+    engine.start()
+    engine.form(FOUNDING)
+    return engine
+
+
+def _boot(node: NodeId) -> bytes:
+    return bytes((node,)) * 16
+
+
+class Node:
+    """One of the three nodes, with the recorded input of all its rounds. ``sent`` receives its effects."""
+
+    def __init__(self, node: NodeId, clock: ManualClock, sent: Callable[[NodeId, Effects], None]) -> None:
+        self.id: Final = node
+        self.heard: Final[list[Heard]] = []
+        self.waiting: list[Call] = []
+        self._clock: Final = clock
+        self._sent: Final = sent
+        self._disk: Final = Disk()
+        self.engine: Final = _engine(node, SimStore(self._disk), clock)
+
+    def put(self, method: str, *arguments: Any) -> None:
+        """Adds a call for the next round."""
+        self.waiting.append((method, arguments))
+
+    def round(self) -> None:
+        """Runs a round with all waiting calls."""
+        calls, self.waiting = self.waiting, []
+        self.heard.append(Heard(self._clock.now_ms, calls))
+        for method, arguments in calls:
+            getattr(self.engine, method)(*arguments)
+        self._carry_out(self.engine.round(self._carry_out))
+
+    def _carry_out(self, effects: Effects) -> None:
+        if effects.sync_round is not None:
+            self._disk.sync(self._disk.written)
+            self.put("sync_done", effects.sync_round)
+        self._sent(self.id, effects)
+
+
+class ThreeNodes:
+    """A cluster whose first node leads all groups, with a session and a map in each data group."""
+
+    def __init__(self) -> None:
+        self._clock: Final = ManualClock()
+        self._frames: list[bytes] = []
+        self._requests = 0
+        self.nodes: Final = {node: Node(node, self._clock, self._carry) for node in NODES}
+        for node in self.nodes.values():
+            for other in NODES:
+                if other != node.id:
+                    node.put("peer_up", other, _boot(other))
+        self._leader: Final = self.nodes[NODES[0]]
+        self._leader.put("client_opened", 1, Caller("bench"))
+        self._until(lambda: self._leads_all() and all(node.engine.ready for node in self.nodes.values()))
+        self.sessions: Final = [self._session(GroupId(group)) for group in range(1, GROUPS + 1)]
+
+    def _leads_all(self) -> bool:
+        groups = self._leader.engine.groups
+        return len(groups) == GROUPS + 1 and all(driver.leads for driver in groups.values())
+
+    def _session(self, group: GroupId) -> Session:
+        shard_map = self._leader.engine.shard_map
+        if shard_map is None:
+            raise AssertionError("the cluster has not formed")
+        slot = SlotId(list(shard_map.owners).index(group))
+        return Session(partial(self._ask, group), slot, shard_map.salt)
+
+    def _ask(self, group: GroupId, record: bytes) -> bytes:
+        self.put([(group, record)])
+        self._until(lambda: bool(self._frames))
+        ((_, answer),) = decode_answers(self._frames.pop()[HEADER_BYTES:])
+        return answer
+
+    def put(self, records: Sequence[tuple[GroupId, bytes]]) -> None:
+        """Sends a frame of records to the leading node."""
+        requests = [(self._requests + n, group, record) for n, (group, record) in enumerate(records)]
+        self._requests += len(requests)
+        self._leader.put("client_frame", 1, FrameKind.OPS, encode_requests(requests)[HEADER_BYTES:])
+
+    def turn(self) -> None:
+        """Runs a round of the leading node, and then of each other node with the leader's messages, and
+        again after its sync. The leader receives their messages in the next turn."""
+        self._clock.now_ms += TURN_MS
+        for node in self.nodes.values():
+            node.round()
+            if node is not self._leader and node.waiting:
+                node.round()
+
+    def _until(self, done: Callable[[], bool]) -> None:
+        for _ in range(TURNS_MAX):
+            if done():
+                return
+            self.turn()
+        raise AssertionError("the cluster makes no progress")
+
+    def _carry(self, sender: NodeId, effects: Effects) -> None:
+        for receiver, sections in effects.peers.items():
+            ordered = sorted(sections, key=lambda section: section[0])
+            self.nodes[receiver].put("peer_sections", sender, b"".join([data for _, data in ordered]))
+        self._frames += effects.clients.get(1, [])
+
+
+class Replay:
+    """A new engine with its own store, on which recorded rounds are replayed."""
+
+    def __init__(self, node: NodeId) -> None:
+        self._clock: Final = ManualClock()
+        self._place: Final = tempfile.TemporaryDirectory(prefix="quorate-micro-")
+        self._directory: Final = StoreDirectory.open(Path(self._place.name) / "data", f"n{node}")
+        self._store: Final = RocksStore.open(self._directory)
+        self._engine: Final = _engine(node, self._store, self._clock)
+
+    def run(self, heard: Sequence[Heard]) -> int:
+        """Replays rounds. Returns how many messages they sent."""
+        engine, clock, said = self._engine, self._clock, 0
+
+        def count(effects: Effects) -> None:
+            nonlocal said
+            said += len(effects.peers) + len(effects.clients)
+
+        for now_ms, calls in heard:
+            clock.now_ms = now_ms
+            for method, arguments in calls:
+                getattr(engine, method)(*arguments)
+            count(engine.round(count))
+        return said
+
+    def close(self) -> None:
+        """Removes the store."""
+        self._store.close()
+        self._directory.close()
+        self._place.cleanup()
+
+
+def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
+    """Rounds in which each group gets an entry of ``size`` commands. One entry counts as one command."""
+
+    def prepare(count: int) -> Sample:
+        three = ThreeNodes()
+        result = three.nodes[node]
+        puts = [session.puts(size * (-(-count // GROUPS) + 2)) for session in three.sessions]
+
+        def write(groups: int) -> None:
+            three.put([(GroupId(n + 1), puts[n].pop(0)) for _ in range(size) for n in range(groups)])
+            three.turn()
+
+        write(GROUPS)
+        before = len(result.heard)
+        for at in range(0, count, GROUPS):
+            write(min(GROUPS, count - at))
+        replay = Replay(node)
+        replay.run(result.heard[:before])
+        measured = result.heard[before:]
+
+        def run() -> None:
+            if not replay.run(measured):
+                raise AssertionError("the node sent nothing")
+
+        return Sample(run, count, replay.close)
+
+    return prepare
+
+
+ROUNDS: Final[Mapping[str, Callable[[int], Sample]]] = {
+    f"entry of {size} in a round of {GROUPS}, {who}": _rounds(node, size)
+    for size in (1, 4) for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
+}
+"""Functions that prepare a step for a number of entries."""

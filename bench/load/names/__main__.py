@@ -1,0 +1,88 @@
+"""Uses ever new names on one node, type after type, and prints the memory of the node and of the client.
+
+``python -m quorate.bench.names --types lock --names 1000000 --groups 16,200``
+
+Each name is used once, and none is deleted. Memory is the process's resident memory without files. Linux
+only.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.bench.harness.nodes.measured import Nodes, nodes
+from quorate.bench.harness.programs.arguments import count, counts, option
+from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.load.names.uses import USES
+from quorate.router.client.client import Client, connect
+
+CALLERS: Final = 200
+SESSION_TIMEOUT_S: Final = 60.0
+_LINE: Final = "{:>6}  {:15}  {:>10}  {:>8}  {:>10}  {:>7}"
+
+
+def own_mib(pid: int) -> int:
+    """The anonymous resident memory of a process."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0]) >> 10
+
+
+async def _use(client: Client, kind: str, numbers: Iterator[int]) -> None:
+    for number in numbers:
+        await USES[kind](client, f"{kind}-{number}")
+
+
+async def measure(cluster: Nodes, groups: int, arguments: argparse.Namespace) -> None:
+    """Prints a line at the start, and one after each step and each type."""
+    began, used = time.monotonic(), 0
+
+    def report(kind: str) -> None:
+        node, client = own_mib(cluster.pids[0]), own_mib(os.getpid())
+        print(_LINE.format(groups, kind, used, node, client, round(time.monotonic() - began)), flush=True)
+
+    async with connect(cluster.target, session_timeout=SESSION_TIMEOUT_S) as client:
+        report("none")
+        for kind in arguments.types:
+            for first in range(0, arguments.names, arguments.step):
+                step = range(first, min(first + arguments.step, arguments.names))
+                numbers = iter(step)
+                async with trio.open_nursery() as nursery:
+                    for _ in range(CALLERS):
+                        nursery.start_soon(_use, client, kind, numbers)
+                used += len(step)
+                report(kind)
+
+
+def _types(text: str) -> list[str]:
+    found = list(dict.fromkeys(text.split(",")))
+    if not USES.keys() >= set(found):
+        raise argparse.ArgumentTypeError(f"{text!r}: expected some of {','.join(USES)}")
+    return found
+
+
+def main(given: Sequence[str] | None = None) -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.names", description=__doc__)
+    option(parser, "--types", "types of primitives, with commas", type=_types, default=",".join(USES))
+    option(parser, "--names", "names of each type", type=count, default=5000)
+    option(parser, "--step", "names between two lines", type=count, default=20_000)
+    option(parser, "--groups", "data groups, with commas; a new node for each", type=counts, default="16,200")
+    option(parser, "--cache-mib", "as for quorate serve", type=count)
+    arguments = parser.parse_args(given)
+    flags = [] if arguments.cache_mib is None else ["--cache-mib", str(arguments.cache_mib)]
+    print(_LINE.format("groups", "type", "all names", "node MiB", "client MiB", "seconds"))
+    with failing_in_one_line("quorate.bench.names"):
+        for groups in arguments.groups:
+            with nodes(None, groups, count=1, flags=flags) as cluster:
+                cluster.run(measure, cluster, groups, arguments)
+
+
+if __name__ == "__main__":
+    end_by_term()
+    main()

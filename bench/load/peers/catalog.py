@@ -1,0 +1,216 @@
+"""The systems to compare with. Their clients are imported only in the processes that use them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.load import fleet
+from quorate.bench.load.peers import installing
+from quorate.bench.load.peers.etcd_server import etcd_go_version, etcd_version, find_etcd, start_etcd
+from quorate.bench.load.peers.installing import HOW_CLIENTS, NATIVE, Missing, versions
+from quorate.bench.load.peers.nats_server import nats_version, start_nats
+from quorate.bench.load.peers.pipeline_server import start_pipeline
+from quorate.bench.load.peers.pysyncobj_server import DEFAULT, SHORT, Periods, start_pysyncobj
+from quorate.bench.load.peers.serving import Servers, find_program
+from quorate.bench.load.peers.zookeeper_server import CLASSPATH, JARS, start_zookeeper, zookeeper_version
+from quorate.bench.load.runs.recording import LoaderArguments
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.subjects import Cluster, Subject
+from quorate.bench.load.runs.workloads import HOLDING
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Peer:
+    """One server with one load generator; see :class:`quorate.bench.load.runs.subjects.Subject`."""
+
+    name: str
+    title: str
+    server: str
+    workloads: frozenset[str]
+    starter: Callable[[Path, int], Servers]
+    """Starts the servers, given a directory and the number of nodes."""
+    command: Callable[[LoaderArguments], list[str]]
+    """The command line of the load."""
+    lacks: Missing
+    versions: Callable[[], str]
+    note: str = ""
+    spreads: bool = True
+
+    def missing(self) -> str | None:
+        """Why it cannot run here, and what to install; None if it can run."""
+        return self.lacks()
+
+    def version(self) -> str:
+        """The versions of server and client."""
+        return self.versions()
+
+    def start(self, directory: Path, nodes: int, groups: int) -> Cluster:
+        """Starts a new cluster. Peers have one group, whatever ``groups`` says. Raises RuntimeError."""
+        directory.mkdir(parents=True, exist_ok=True)
+        return self.starter(directory, nodes)
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of the load. Raises ValueError for an unsupported workload."""
+        if shape.workload not in self.workloads:
+            able = ", ".join(sorted(self.workloads))
+            raise ValueError(f"{self.name} cannot do {shape.workload}: it does {able}")
+        placed = cluster.placed() if isinstance(cluster, Servers) else []
+        target = ",".join(address for address, _ in placed) or cluster.target
+        pids = tuple(pid for _, pid in placed if pid is not None)
+        return self.command(
+            LoaderArguments(target=target, shape=shape, seconds=seconds, warm_up=warm_up, pids=pids)
+        )
+
+
+# --- Command lines of loads ---------------------------------------------------------------------------
+
+
+def python(module: str) -> Callable[[LoaderArguments], list[str]]:
+    """A load generator in this package."""
+    return lambda arguments: arguments.command(f"quorate.bench.load.peers.{module}")
+
+
+ETCD_PROGRAM: Final = NATIVE / "etcd-load"
+ZOOKEEPER_CLASSES: Final = NATIVE / "zookeeper-load"
+
+
+def etcd_command(arguments: LoaderArguments) -> list[str]:
+    """The load generator in Go."""
+    if arguments.shape.workload in HOLDING:
+        return [*arguments.command(fleet.__name__), "--system", "etcd"]
+    return [str(ETCD_PROGRAM), *native_options(arguments)]
+
+
+def zookeeper_command(arguments: LoaderArguments) -> list[str]:
+    """The load generator in Java."""
+    return [
+        find_program("java") or "java", "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        "-cp", f"{ZOOKEEPER_CLASSES}:{CLASSPATH}", "ZookeeperLoad", *native_options(arguments),
+    ]
+
+
+def native_options(arguments: LoaderArguments) -> list[str]:
+    """The options that the load generators in Go and Java share."""
+    shape = arguments.shape
+    found = [
+        "--target", arguments.target, "--workload", shape.workload, "--callers", f"{shape.callers}",
+        "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
+        "--seconds", f"{arguments.seconds}", "--warm-up", f"{arguments.warm_up}",
+    ]
+    if shape.clients > 1:
+        found += ["--clients", f"{shape.clients}"]
+    return found if shape.rate is None else [*found, "--rate", f"{shape.rate}"]
+
+
+# --- The systems --------------------------------------------------------------------------------------
+
+ETCD_WORKLOADS: Final = frozenset({
+    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "sessions", "fanout",
+    "recovery",
+})
+ETCD_NATIVE_WORKLOADS: Final = (ETCD_WORKLOADS | {"election"}) - {"recovery"}
+ZOOKEEPER_WORKLOADS: Final = frozenset({
+    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "election", "queue",
+    "sessions", "recovery",
+})
+ZOOKEEPER_NATIVE_WORKLOADS: Final = frozenset({"write", "read", "read-sequential", "mixed", "fanout"})
+NATS_WORKLOADS: Final = frozenset({"write", "read", "mixed", "queue", "sessions", "fanout"})
+PYSYNCOBJ_WORKLOADS: Final = frozenset({"write", "counter", "queue"})
+"""No reads: they would only look into the process's own memory."""
+
+ETCD_NOTE: Final = (
+    "syncs each write before it is acknowledged; several clients are spread over the nodes, and otherwise"
+    " callers are connected to the leader"
+)
+ZOOKEEPER_NOTE: Final = (
+    f"{ETCD_NOTE}; a linearizable read is a sync and a get, and ZooKeeper's sync asks the leader, not a"
+    " quorum"
+)
+NATS_NOTE: Final = (
+    "does not sync each write: JetStream syncs every two minutes; reads ask the leader of the bucket's"
+    " stream, not a quorum"
+)
+PYSYNCOBJ_NOTE: Final = (
+    "does not sync: its journal is a mapped file; the load runs in the leader's process, whose processor time"
+    " counts as the servers'"
+)
+PIPELINE_NOTE: Final = (
+    "a bare pipeline, not a system: it syncs each write, and has no elections, sessions, groups, reads"
+    " or safety"
+)
+
+
+def _lacks_etcd() -> str | None:
+    return None if find_etcd() else installing.program("etcd", "etcd-server")()
+
+
+GO_PROGRAM: Final = installing.file(
+    ETCD_PROGRAM, "the load generator in Go is not built", f"install Go 1.21 or newer and {HOW_CLIENTS}"
+)
+"""What the load by etcd's client in Go needs."""
+_ZOOKEEPER: Final = installing.first(
+    installing.program("java", "default-jre-headless"),
+    installing.file(
+        JARS / "zookeeper.jar", "ZooKeeper is not installed",
+        "run `make install-peers` as root, or `apt-get install zookeeper`",
+    ),
+)
+
+
+def _pysyncobj(name: str, title: str, periods: Periods) -> Peer:
+    return Peer(
+        name=name, title=title, server=name, workloads=PYSYNCOBJ_WORKLOADS, note=PYSYNCOBJ_NOTE,
+        starter=partial(start_pysyncobj, periods=periods), command=python("pysyncobj_load"),
+        lacks=installing.module("pysyncobj", "pysyncobj"), versions=versions(lambda: "", "pysyncobj"),
+        spreads=False,
+    )
+
+
+SUBJECTS: Final[tuple[Subject, ...]] = (
+    Peer(
+        name="etcd", title="etcd (Python, aetcd)", server="etcd", workloads=ETCD_WORKLOADS, note=ETCD_NOTE,
+        starter=start_etcd, command=python("etcd_load"), versions=versions(etcd_version, "aetcd", "grpcio"),
+        lacks=installing.first(_lacks_etcd, installing.module("aetcd", "aetcd")),
+    ),
+    Peer(
+        name="etcd-native", title="etcd (Go)", server="etcd", workloads=ETCD_NATIVE_WORKLOADS | HOLDING,
+        note=f"{ETCD_NOTE}, 64 on a connection",
+        starter=start_etcd, command=etcd_command, versions=etcd_go_version,
+        lacks=installing.first(_lacks_etcd, GO_PROGRAM),
+    ),
+    Peer(
+        name="zookeeper", title="ZooKeeper (Python, kazoo)", server="zookeeper",
+        workloads=ZOOKEEPER_WORKLOADS, note=ZOOKEEPER_NOTE,
+        starter=start_zookeeper, command=python("zookeeper_load"),
+        versions=versions(zookeeper_version, "kazoo"),
+        lacks=installing.first(_ZOOKEEPER, installing.module("kazoo", "kazoo")),
+    ),
+    Peer(
+        name="zookeeper-native", title="ZooKeeper (Java, asynchronous)", server="zookeeper",
+        workloads=ZOOKEEPER_NATIVE_WORKLOADS, note=f"{ZOOKEEPER_NOTE}; 64 callers on a connection",
+        starter=start_zookeeper, command=zookeeper_command, versions=zookeeper_version,
+        lacks=installing.first(_ZOOKEEPER, installing.file(
+            ZOOKEEPER_CLASSES / "ZookeeperLoad.class", "the load generator in Java is not built",
+            f"install default-jdk-headless and {HOW_CLIENTS}",
+        )),
+    ),
+    Peer(
+        name="nats", title="NATS JetStream key-value (Python, nats-py)", server="nats",
+        workloads=NATS_WORKLOADS, note=NATS_NOTE,
+        starter=start_nats, command=python("nats_load"), versions=versions(nats_version, "nats-py"),
+        lacks=installing.first(
+            installing.program("nats-server", "nats-server"), installing.module("nats", "nats-py")
+        ),
+    ),
+    _pysyncobj("pysyncobj", "PySyncObj", DEFAULT),
+    _pysyncobj("pysyncobj-tuned", "PySyncObj, every 2 ms", SHORT),
+    Peer(
+        name="floor", title="bare pipeline", server="floor", workloads=frozenset({"write"}),
+        note=PIPELINE_NOTE, starter=start_pipeline, command=python("pipeline_load"), lacks=lambda: None,
+        versions=versions(lambda: "the pipeline of this version", "rocksdict"),
+    ),
+)

@@ -1,0 +1,170 @@
+"""The load generator for etcd in Python: aetcd, an asyncio client on grpcio. A client has one connection.
+
+``python -m quorate.bench.load.peers.etcd_load --target 127.0.0.1:2379 --workload write``
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from typing import Any, Final
+
+import aetcd
+from aetcd.exceptions import ClientError
+
+from quorate.bench.load.fleet.files import allow_clients
+from quorate.bench.load.peers.catalog import ETCD_WORKLOADS
+from quorate.bench.load.peers.etcd_server import etcd_leads, etcd_serves
+from quorate.bench.load.peers.loading import Keys, Side, board_of, measure_fanout, measure_recovery
+from quorate.bench.load.runs import loops
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.recording import (
+    LoaderArguments,
+    batches,
+    conclude,
+    key_name,
+    print_begun,
+    print_ended,
+    settle_process,
+    value_of,
+)
+from quorate.bench.load.runs.results import Load, Shape
+
+COUNTER: Final = b"bench/count"
+LOCK_TTL_SECONDS: Final = 60
+RECOVERY_TIMEOUT_SECONDS: Final = 1
+"""For a write while servers are killed: etcd drops writes that reach a follower without a leader."""
+BATCH_BYTES_MAX: Final = 1_000_000
+"""etcd refuses requests of more than 1.5 MiB."""
+
+
+def connect(target: str, number: int = 0, **options: Any) -> Any:
+    """A client of one of the addresses. The first one is the leader's."""
+    addresses = target.split(",")
+    host, _, port = addresses[number % len(addresses)].rpartition(":")
+    return aetcd.Client(host=host, port=int(port), options=options)
+
+
+def connect_apart(target: str, number: int = 0) -> Any:
+    """A client with its own connection. gRPC shares connections otherwise."""
+    return connect(target, number, **{"grpc.use_local_subchannel_pool": 1})
+
+
+def key(name: str) -> bytes:
+    """Where an entry is stored."""
+    return f"bench/entries/{name}".encode()
+
+
+async def prepare(client: Any, shape: Shape) -> None:
+    """Writes every key once."""
+    value, put = value_of(shape), client.transactions.put
+    for names in batches(shape, BATCH_BYTES_MAX):
+        await client.transaction(compare=[], success=[put(key(name), value) for name in names], failure=[])
+    await client.put(COUNTER, b"0")
+
+
+def operation(client: Any, target: str, shape: Shape, caller: int) -> Operation:
+    """What a caller repeats."""
+    keys, value = Keys(shape, caller), value_of(shape)
+
+    def write() -> Any:
+        return client.put(key(keys.name()), value)
+
+    def read() -> Any:
+        # Reads are linearizable by default. Serializable ones never go back on one connection.
+        is_sequential = shape.workload == "read-sequential"
+        return client.get(key(keys.name()), serializable=is_sequential)
+
+    async def increment() -> None:
+        while True:
+            found = await client.get(COUNTER)
+            if await client.replace(COUNTER, found.value, b"%d" % (int(found.value) + 1)):
+                return
+
+    async def lock() -> None:
+        number = 0 if shape.workload == "lock-contended" else caller
+        held = client.lock(b"bench/lock-%d" % number, ttl=LOCK_TTL_SECONDS)
+        if not await held.acquire(timeout=None) or not await held.release():
+            raise ClientError("the lock was not held")
+
+    async def session() -> None:
+        async with connect_apart(target) as own:
+            await own.get(key(keys.name()))
+
+    return {
+        "write": write, "read": read, "read-sequential": read, "counter": increment, "lock": lock,
+        "mixed": lambda: write() if keys.writes() else read(), "lock-contended": lock, "sessions": session,
+    }[shape.workload]
+
+
+async def fan_out(client: Any, arguments: LoaderArguments) -> Load:
+    """Watchers with a connection each, spread over the servers."""
+    board, ready = board_of(arguments), asyncio.Semaphore(0)
+    name, value = key(key_name(0)), value_of(arguments.shape)
+    clients = [connect_apart(arguments.target, number) for number in board.watchers]
+
+    async def watch(number: int) -> None:
+        await clients[number].connect()
+        changes = await clients[number].watch(name)
+        ready.release()
+        async for _ in changes:
+            board.receive(number)
+
+    async with asyncio.TaskGroup() as group:
+        watching = [group.create_task(watch(number)) for number in board.watchers]
+        for _ in watching:
+            await ready.acquire()
+        load = await measure_fanout(arguments, board, lambda: client.put(name, value))
+        for task in watching:
+            task.cancel()
+    for own in clients:
+        await own.close()
+    return load
+
+
+async def recover(arguments: LoaderArguments) -> Load:
+    """One writer that knows all servers."""
+    *most, last = arguments.target.split(",")
+    host, _, port = last.rpartition(":")
+    # The client takes one host and port, but gRPC any number of addresses.
+    everywhere = ":".join(["ipv4", ",".join([*most, host])])
+    value = value_of(arguments.shape)
+    options = {"grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_ms": 1000}
+    client = aetcd.Client(everywhere, int(port), timeout=RECOVERY_TIMEOUT_SECONDS, options=options)
+    async with client:
+        side = Side(
+            lambda number: client.put(key(key_name(number)), value), etcd_leads, etcd_serves, (ClientError,)
+        )
+        return await measure_recovery(arguments, side)
+
+
+async def run(arguments: LoaderArguments) -> Load:
+    """Makes the load."""
+    shape, target = arguments.shape, arguments.target
+    if shape.workload == "recovery":
+        return await recover(arguments)
+    allow_clients(shape.clients)
+    async with connect(target) as client, AsyncExitStack() as opened:
+        await prepare(client, shape)
+        if shape.workload == "fanout":
+            return await fan_out(client, arguments)
+        clients = [client]
+        for number in range(1, shape.clients):
+            clients.append(await opened.enter_async_context(connect_apart(target, number)))
+            await clients[-1].get(COUNTER)  # gRPC connects at the first call.
+        calls = [operation(clients[at % shape.clients], target, shape, at) for at in range(shape.callers)]
+        load = await loops.measure(calls, arguments, print_begun, (ClientError,))
+        print_ended()
+    return load
+
+
+def main() -> None:
+    """Runs the command line."""
+    module = "quorate.bench.load.peers.etcd_load"
+    arguments = LoaderArguments.parse(module, "Load etcd with aetcd.", ETCD_WORKLOADS, spreads=True)
+    settle_process()
+    conclude("etcd", lambda: asyncio.run(run(arguments)), (ClientError,))
+
+
+if __name__ == "__main__":
+    main()

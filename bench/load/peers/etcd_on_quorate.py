@@ -1,0 +1,87 @@
+"""Quorate's nodes as etcd's clients see them, loaded by the same program as etcd."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.bench.load.peers.catalog import ETCD_NATIVE_WORKLOADS, ETCD_NOTE, GO_PROGRAM, etcd_command
+from quorate.bench.load.peers.etcd_server import go_client_version
+from quorate.bench.load.runs.quorate_subject import ANSWER_SECONDS, DevCluster, product_with
+from quorate.bench.load.runs.recording import LoaderArguments
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.subjects import Cluster
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import connect
+from quorate.router.slots import slot_of_name
+
+_KEY_SPACE: Final = "", "etcd"
+"""The namespace and name of the keys that the nodes serve."""
+
+
+class EtcdCluster(DevCluster):
+    """A running ``quorate dev --etcd``."""
+
+    @property
+    def target(self) -> str:
+        """The addresses for clients of etcd. First that of the node that leads the keys' group."""
+        leader = trio.run(_leader, super().target)
+        return ",".join(sorted(self.etcd_addresses, key=lambda address: address != self._address_of(leader)))
+
+    def _address_of(self, node: str) -> str:
+        return self.etcd_addresses[int(node.removeprefix("n")) - 1]
+
+
+async def _leader(url: str) -> str:
+    """The name of the node that leads the group with the keys."""
+    with trio.fail_after(ANSWER_SECONDS):
+        async with connect(url, tls=parse_url(url).tls) as client:
+            while True:
+                shard_map = await client.shard_map()
+                leader = shard_map.leaders.get(shard_map.group(slot_of_name(shard_map.salt, *_KEY_SPACE)))
+                if leader is not None:
+                    return shard_map.nodes[leader].name
+                await trio.sleep(0.1)
+
+
+class QuorateEtcd:
+    """A cluster of ``quorate dev --etcd``; see :class:`quorate.bench.load.runs.subjects.Subject`."""
+
+    name: Final = "quorate-etcd"
+    title: Final = "Quorate (etcd's client in Go)"
+    server: Final = "quorate-etcd"
+    note: Final = ETCD_NOTE
+    spreads: Final = True
+    workloads: Final = ETCD_NATIVE_WORKLOADS
+
+    def missing(self) -> str | None:
+        """Why the load generator cannot run; None if it can."""
+        return GO_PROGRAM()
+
+    def version(self) -> str:
+        """The versions of server and client."""
+        return f"{product_with()}, {go_client_version()}"
+
+    def start(self, directory: Path, nodes: int, groups: int) -> EtcdCluster:
+        """Starts a cluster, and waits until it serves. Raises RuntimeError."""
+        directory.mkdir(parents=True, exist_ok=True)
+        cluster = EtcdCluster(directory, nodes, groups, etcd=True)
+        try:
+            cluster.wait()
+        except BaseException:
+            cluster.stop()
+            raise
+        return cluster
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of the load."""
+        return etcd_command(
+            LoaderArguments(
+                target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up, pids=tuple(cluster.pids)
+            )
+        )
+
+
+QUORATE_ETCD: Final = QuorateEtcd()

@@ -1,0 +1,111 @@
+"""Starts etcd servers, which sync every write: etcd 3.6 if it is built, or else Debian's."""
+
+from __future__ import annotations
+
+import re
+import signal
+import subprocess
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.load.peers.installing import NATIVE
+from quorate.bench.load.peers.serving import (
+    CountingServers,
+    Servers,
+    ask,
+    ask_text,
+    find_program,
+    free_ports,
+    make_directory,
+    node_names,
+    said,
+)
+
+GO_MODULE: Final = Path(__file__).parent / "native" / "etcd" / "go.mod"
+MEMBER: Final = Path(__file__).parent / "native" / "etcd-member"
+"""A program in Go that is a server of etcd 3.6."""
+SYNCS: Final = re.compile(
+    r"^etcd_disk_(?:wal_fsync|backend_commit)_duration_seconds_count (\S+)$", re.MULTILINE
+)
+QUOTA_BYTES: Final = 8 << 30
+"""The default of 2 GB would end long loads with large values."""
+
+
+def find_etcd() -> str | None:
+    """The newest server that there is."""
+    built = NATIVE / "etcd-member"
+    return str(built) if built.exists() else find_program("etcd")
+
+
+def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Servers:
+    """Starts a cluster. Servers that are killed or stopped by a signal are restarted."""
+    names = node_names(nodes)
+    ports = free_ports(2 * nodes)
+    clients, peers = ports[:nodes], ports[nodes:]
+    servers = CountingServers(directory, etcd_leads, etcd_syncs)
+    for number, name in enumerate(names):
+        installed, *flags = command(names, clients, peers, number, make_directory(directory, name))
+        servers.start(name, [str(program or installed), *flags])
+    servers.addresses = [f"127.0.0.1:{port}" for port in clients]
+    servers.wait(lambda: all(map(etcd_serves, servers.addresses)))
+    servers.keep((-signal.SIGKILL, -signal.SIGTERM, 0))  # After SIGTERM, etcd 3.6 exits with 0 here.
+    return servers
+
+
+def build_member() -> Path:
+    """Builds the server of etcd 3.6 beside the load generators, unless it is up to date. Raises
+    RuntimeError."""
+    go, program = find_program("go"), NATIVE / "etcd-member"
+    if go is None:
+        raise RuntimeError("etcd 3.6 is built with Go, which is not installed")
+    built = subprocess.run([go, "build", "-buildvcs=false", "-o", program, "."], cwd=MEMBER, check=False)
+    if built.returncode:
+        raise RuntimeError(f"`go build` failed in {MEMBER}")
+    return program
+
+
+def command(names: list[str], clients: list[int], peers: list[int], number: int, data: Path) -> list[str]:
+    """The command line of one server."""
+    cluster = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in zip(names, peers, strict=True))
+    client, peer = f"http://127.0.0.1:{clients[number]}", f"http://127.0.0.1:{peers[number]}"
+    return [
+        find_etcd() or "etcd", "--name", names[number], "--data-dir", str(data),
+        "--listen-client-urls", client, "--advertise-client-urls", client,
+        "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+        "--initial-cluster", cluster, "--initial-cluster-state", "new",
+        "--quota-backend-bytes", str(QUOTA_BYTES), "--logger", "zap", "--log-level", "warn",
+    ]
+
+
+def etcd_serves(address: str) -> bool:
+    """Whether a server answers a linearizable read. Raises OSError."""
+    return bool(ask(f"http://{address}/health").get("health") == "true")
+
+
+def etcd_leads(address: str) -> bool:
+    """Whether a server leads. Raises OSError."""
+    status = ask(f"http://{address}/v3/maintenance/status", {})
+    return bool(status["leader"] == status["header"]["member_id"])
+
+
+def etcd_syncs(address: str) -> int:
+    """Syncs of a server's log and commits of its database since it started. Raises OSError."""
+    found = SYNCS.findall(ask_text(f"http://{address}/metrics"))
+    return sum(int(float(count)) for count in found)
+
+
+def etcd_version() -> str:
+    """``etcd 3.6.4``, or ``etcd`` if it is not installed."""
+    found = re.search(r"etcd Version: (\S+)", said([find_etcd() or "etcd", "--version"]))
+    return f"etcd {found[1]}" if found else "etcd"
+
+
+def etcd_go_version() -> str:
+    """The version of the server, and of the client in Go."""
+    return f"{etcd_version()}, {go_client_version()}"
+
+
+def go_client_version() -> str:
+    """The version of the client in Go."""
+    found = re.search(r"^\s*go\.etcd\.io/etcd/client/v3 v(\S+)", GO_MODULE.read_text(), re.MULTILINE)
+    return f"client/v3{f' {found[1]}' if found else ''} (Go)"

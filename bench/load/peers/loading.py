@@ -1,0 +1,156 @@
+"""What load generators for other systems share. Their clients run on asyncio or on threads, as their users
+run them."""
+
+from __future__ import annotations
+
+import random
+import threading
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from time import perf_counter
+from typing import Final
+
+import anyio
+
+from quorate.bench.load.runs import fanout, recovery
+from quorate.bench.load.runs.loops import GRACE_SECONDS, Failures, Operation
+from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace, Seen, key_names, print_begun
+from quorate.bench.load.runs.results import Load, Shape
+
+Call = Callable[[], object]
+"""What one caller repeats on its thread."""
+MIXED_READS: Final = 9
+"""Reads to each write of ``mixed``."""
+
+
+class Keys:
+    """The random choices of one caller."""
+
+    def __init__(self, shape: Shape, caller: int) -> None:
+        self._draw: Final = random.Random(caller).random
+        self._names: Final = key_names(shape.keys)
+
+    def name(self) -> str:
+        """A key that was written when the load was prepared."""
+        return self._names[int(self._draw() * len(self._names))]
+
+    def writes(self) -> bool:
+        """Whether the next call of ``mixed`` is a write."""
+        return self._draw() * (MIXED_READS + 1) < 1
+
+
+def measure_threads(
+    arguments: LoaderArguments, calls: Sequence[Call], failures: Failures, begun: Callable[[], None]
+) -> Load:
+    """Repeats each call on its own thread for the warm-up, calls ``begun``, and measures. Raises
+    LoadFailed."""
+    if arguments.warm_up:
+        _drive_threads(calls, arguments.shape.rate, arguments.warm_up, failures)
+    begun()
+    return _drive_threads(calls, arguments.shape.rate, arguments.seconds, failures).load()
+
+
+def _drive_threads(calls: Sequence[Call], rate: float | None, seconds: float, failures: Failures) -> Seen:
+    cpu, began = time.process_time(), perf_counter()
+    seen, pace, broken = Seen(), Pace(rate, began, seconds), list[BaseException]()
+
+    def repeat(call: Call) -> None:
+        try:
+            _repeat(call, pace, seen, failures)
+        except BaseException as error:
+            broken.append(error)
+
+    threads = [threading.Thread(target=repeat, args=(call,), daemon=True) for call in calls]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(pace.end + GRACE_SECONDS - perf_counter(), 0.0))
+    if broken:
+        raise broken[0]
+    if any(thread.is_alive() for thread in threads):
+        raise LoadFailed(f"calls were not answered within {GRACE_SECONDS:.0f} s after the measurement")
+    seen.seconds, seen.cpu_seconds = perf_counter() - began, time.process_time() - cpu
+    seen.given_up = pace.given_up
+    return seen
+
+
+def _repeat(call: Call, pace: Pace, seen: Seen, failures: Failures) -> None:
+    now = perf_counter()
+    while (due := pace.next(now)) is not None:
+        if due > now:
+            time.sleep(due - now)
+        elif pace.gives_up(now):
+            continue
+        try:
+            call()
+        except failures as error:
+            seen.fail(error)
+            now = perf_counter()
+        else:
+            now = perf_counter()
+            seen.latencies.record(now - due)
+
+
+def board_of(arguments: LoaderArguments) -> fanout.Board:
+    """A board for the watchers. Raises LoadFailed for several writers: the board knows a change
+    by its number alone."""
+    if arguments.shape.callers != 1:
+        raise LoadFailed("fanout takes one caller here")
+    return fanout.Board()
+
+
+async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: Operation) -> Load:
+    """One caller puts while the board's watchers receive its changes. Raises LoadFailed or TimeoutError."""
+    numbers = count()
+
+    async def write(caller: int) -> int:
+        await put()
+        return next(numbers)
+
+    return await fanout.measure(board, write, 1, arguments.warm_up, arguments.seconds, print_begun)
+
+
+@dataclass(frozen=True, slots=True)
+class Side:
+    """What ``recovery`` needs of a system. Addresses are those of the target."""
+
+    put: Callable[[int], Awaitable[object]]
+    """Writes the key with this number."""
+    leads: Callable[[str], bool]
+    """Whether the server at an address leads. Raises OSError if none answers."""
+    serves: Callable[[str], bool]
+    """Whether the server at an address serves. Raises OSError if none answers."""
+    failures: Failures
+
+
+async def measure_recovery(arguments: LoaderArguments, side: Side) -> Load:
+    """Kills the leader under one writer. Raises LoadFailed if it does not come back."""
+    addresses, pids = arguments.target.split(","), arguments.pids
+    if len(pids) != len(addresses):
+        raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} servers, not {len(pids)}")
+
+    async def serves(at: int) -> bool:
+        return await anyio.to_thread.run_sync(affirms, side.serves, addresses[at])
+
+    leader = partial(find_leader, side.leads, addresses)
+    system, keys = recovery.System(side.put, leader, serves, side.failures), arguments.shape.keys
+    return await recovery.measure(system, pids, keys, arguments.warm_up, arguments.seconds, print_begun)
+
+
+async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) -> int:
+    """The index of the address whose server leads. Raises LoadFailed if none does."""
+    for at, address in enumerate(addresses):
+        if await anyio.to_thread.run_sync(affirms, leads, address):
+            return at
+    raise LoadFailed(f"none of {', '.join(addresses)} leads")
+
+
+def affirms(question: Callable[[str], bool], address: str) -> bool:
+    """The answer of the server at an address; False if it gives none."""
+    try:
+        return question(address)
+    except OSError:
+        return False

@@ -1,0 +1,146 @@
+"""The load generator for NATS in Python: nats-py, on a key-value bucket with a replica on each node.
+
+``python -m quorate.bench.load.peers.nats_load --target 127.0.0.1:4222 --workload write``
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import nats
+from nats.errors import Error
+from nats.js.api import RetentionPolicy, StreamConfig
+
+from quorate.bench.load.fleet.files import allow_clients
+from quorate.bench.load.peers.catalog import NATS_WORKLOADS
+from quorate.bench.load.peers.loading import Keys, board_of, measure_fanout
+from quorate.bench.load.runs import loops
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.recording import (
+    LoaderArguments,
+    batches,
+    conclude,
+    key_name,
+    print_begun,
+    print_ended,
+    settle_process,
+    value_of,
+)
+from quorate.bench.load.runs.results import Load, Shape
+
+BUCKET: Final = "bench"
+QUEUE: Final = "bench-queue"
+TIMEOUT_SECONDS: Final = 30.0
+
+
+async def connect(target: str, number: int = 0) -> Any:
+    """A client of one of the addresses."""
+    addresses = target.split(",")
+    address = addresses[number % len(addresses)]
+    return await nats.connect(f"nats://{address}", allow_reconnect=False, max_reconnect_attempts=1)
+
+
+async def prepare(context: Any, shape: Shape) -> Any:
+    """Makes the bucket, and writes every key once."""
+    bucket = await context.create_key_value(bucket=BUCKET, replicas=shape.nodes, history=1)
+    value = value_of(shape)
+    for names in batches(shape, 1 << 20):
+        await asyncio.gather(*(bucket.put(name, value) for name in names))
+    if shape.workload == "queue":
+        await context.add_stream(StreamConfig(
+            name=QUEUE, subjects=[QUEUE], retention=RetentionPolicy.WORK_QUEUE, num_replicas=shape.nodes
+        ))
+    return bucket
+
+
+async def operation(context: Any, bucket: Any, target: str, shape: Shape, caller: int) -> Operation:
+    """What a caller repeats."""
+    keys, value = Keys(shape, caller), value_of(shape)
+
+    def write() -> Any:
+        return bucket.put(keys.name(), value)
+
+    def read() -> Any:
+        return bucket.get(keys.name())
+
+    async def session() -> None:
+        own = await connect(target, caller)
+        try:
+            await (await own.jetstream(timeout=TIMEOUT_SECONDS).key_value(BUCKET)).get(keys.name())
+        finally:
+            await own.close()
+
+    if shape.workload == "queue":
+        # Each caller has its own subscription to one durable consumer, so that it receives what it asked for.
+        subscription = await context.pull_subscribe(QUEUE, durable="bench")
+
+        async def pair() -> None:
+            await context.publish(QUEUE, value)
+            (message,) = await subscription.fetch(1, timeout=TIMEOUT_SECONDS)
+            await message.ack_sync()
+
+        return pair
+    return {
+        "write": write, "read": read, "sessions": session,
+        "mixed": lambda: write() if keys.writes() else read(),
+    }[shape.workload]
+
+
+async def fan_out(bucket: Any, arguments: LoaderArguments) -> Load:
+    """Watchers with a connection each, spread over the servers."""
+    board, name, value = board_of(arguments), key_name(0), value_of(arguments.shape)
+    clients = [await connect(arguments.target, number) for number in board.watchers]
+
+    def receiver(number: int) -> Callable[[Any], Awaitable[None]]:
+        async def receive(message: Any) -> None:
+            board.receive(number)
+
+        return receive
+
+    for number, own in enumerate(clients):
+        await own.subscribe(f"$KV.{BUCKET}.{name}", cb=receiver(number))
+        await own.flush()
+    load = await measure_fanout(arguments, board, lambda: bucket.put(name, value))
+    for own in clients:
+        await own.close()
+    return load
+
+
+async def run(arguments: LoaderArguments) -> Load:
+    """Makes the load."""
+    shape, target = arguments.shape, arguments.target
+    allow_clients(shape.clients)
+    clients = [await connect(target)]
+    try:
+        context = clients[0].jetstream(timeout=TIMEOUT_SECONDS)
+        bucket = await prepare(context, shape)
+        if shape.workload == "fanout":
+            return await fan_out(bucket, arguments)
+        sides = [(context, bucket)]
+        for number in range(1, shape.clients):
+            clients.append(await connect(target, number))
+            context = clients[-1].jetstream(timeout=TIMEOUT_SECONDS)
+            sides.append((context, await context.key_value(BUCKET)))
+        calls = [await operation(*sides[at % len(sides)], target, shape, at) for at in range(shape.callers)]
+        load = await loops.measure(calls, arguments, print_begun, (Error,))
+        print_ended()
+        return load
+    finally:
+        for client in clients:
+            await client.close()
+
+
+def main() -> None:
+    """Runs the command line."""
+    module = "quorate.bench.load.peers.nats_load"
+    arguments = LoaderArguments.parse(module, "Load NATS with nats-py.", NATS_WORKLOADS, spreads=True)
+    logging.getLogger("nats").setLevel(logging.CRITICAL)  # It would log what it raises, too.
+    settle_process()
+    conclude("nats", lambda: asyncio.run(run(arguments)), (Error,))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,110 @@
+"""The load generator for PostgreSQL alone: psycopg on asyncio, which is faster here than on threads.
+
+``python -m quorate.bench.load.peers.postgres_load --target postgresql://app@127.0.0.1/app --workload write``
+
+Each caller has its own connection and cursor; with ``--clients`` above 1, they share that many connections.
+Each call is one prepared statement in autocommit, so it takes one round trip.
+The tables are ``bench_entries`` and ``bench_counts``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from typing import Any, Final
+
+import psycopg
+from psycopg import AsyncConnection
+
+from quorate.bench.load.peers.loading import Keys
+from quorate.bench.load.peers.postgres_subjects import POSTGRES_WORKLOADS
+from quorate.bench.load.runs import loops
+from quorate.bench.load.runs.fanout import allow_files
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.recording import (
+    LoaderArguments,
+    batches,
+    conclude,
+    print_begun,
+    print_ended,
+    settle_process,
+    value_of,
+)
+from quorate.bench.load.runs.results import Load, Shape
+
+_TABLES: Final = (
+    "CREATE TABLE IF NOT EXISTS bench_entries (key text PRIMARY KEY, value bytea NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS bench_counts (name text PRIMARY KEY, count bigint NOT NULL)",
+)
+_UPSERT: Final = (
+    "INSERT INTO bench_entries VALUES (%s, %b) ON CONFLICT (key) DO UPDATE SET value = excluded.value"
+)
+_SELECT: Final = "SELECT value FROM bench_entries WHERE key = %s"
+_INCREMENT: Final = (
+    "INSERT INTO bench_counts VALUES ('bench', 1) "
+    "ON CONFLICT (name) DO UPDATE SET count = bench_counts.count + 1 RETURNING count"
+)
+_OTHER_FILES: Final = 100
+
+
+async def connect(target: str) -> AsyncConnection[Any]:
+    """A connection that prepares each statement at its first use."""
+    return await AsyncConnection.connect(target, autocommit=True, prepare_threshold=0)
+
+
+async def prepare(target: str, shape: Shape) -> None:
+    """Makes the tables, writes every key once, and removes the dead rows of earlier loads."""
+    async with await connect(target) as connection:
+        for table in _TABLES:
+            await connection.execute(table)
+        value = value_of(shape)
+        for names in batches(shape, 1 << 20):
+            await connection.cursor().executemany(_UPSERT, [(name, value) for name in names])
+        await connection.execute("VACUUM ANALYZE bench_entries, bench_counts")
+
+
+def operation(connection: AsyncConnection[Any], shape: Shape, caller: int) -> Operation:
+    """What a caller repeats."""
+    keys, value = Keys(shape, caller), value_of(shape)
+    writing, reading = connection.cursor(), connection.cursor(binary=True)
+
+    def write() -> Any:
+        return writing.execute(_UPSERT, (keys.name(), value))
+
+    async def read() -> object:
+        return await (await reading.execute(_SELECT, (keys.name(),))).fetchone()
+
+    async def count() -> object:
+        return await (await reading.execute(_INCREMENT)).fetchone()
+
+    return {
+        "write": write, "read": read, "counter": count, "mixed": lambda: write() if keys.writes() else read(),
+    }[shape.workload]
+
+
+async def run(arguments: LoaderArguments) -> Load:
+    """Makes the load."""
+    shape, target = arguments.shape, arguments.target
+    allow_files(shape.callers + _OTHER_FILES)
+    await prepare(target, shape)
+    async with AsyncExitStack() as opened:
+        count = shape.clients if shape.clients > 1 else shape.callers
+        connections = [await opened.enter_async_context(await connect(target)) for _ in range(count)]
+        calls = [operation(connections[caller % count], shape, caller) for caller in range(shape.callers)]
+        # No error counts as a failed call: a connection that is lost would fail again at once, forever.
+        load = await loops.measure(calls, arguments, print_begun, ())
+        print_ended()
+    return load
+
+
+def main() -> None:
+    """Runs the command line."""
+    module = "quorate.bench.load.peers.postgres_load"
+    about = "Load PostgreSQL with psycopg."
+    arguments = LoaderArguments.parse(module, about, POSTGRES_WORKLOADS, spreads=True)
+    settle_process()
+    conclude("postgres", lambda: asyncio.run(run(arguments)), (psycopg.Error,))
+
+
+if __name__ == "__main__":
+    main()

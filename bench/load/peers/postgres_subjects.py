@@ -1,0 +1,241 @@
+"""Quorate on PostgreSQL, and PostgreSQL alone. Each gets a new server with the default durability."""
+
+from __future__ import annotations
+
+import signal
+import tempfile
+import threading
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.load.peers.installing import versions
+from quorate.bench.load.peers.serving import said
+from quorate.bench.load.runs import loader
+from quorate.bench.load.runs.quorate_subject import product
+from quorate.bench.load.runs.recording import LoaderArguments
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.scratch import PEER_PORTS, free_node_port
+from quorate.bench.load.runs.subjects import Cluster, Subject
+from quorate.bench.verify.postgres.processes import Processes
+from quorate.bench.verify.postgres.server import (
+    MISSING,
+    VARIABLE,
+    Postgres,
+    programs,
+    unprivileged,
+    unused_port,
+)
+
+POSTGRES_WORKLOADS: Final = frozenset({"write", "read", "mixed", "counter"})
+CALLERS_MAX: Final = 2048
+"""For PostgreSQL alone, which starts a process for each."""
+_PROCESSES: Final = 2
+_CONNECTIONS: Final = 100
+"""PostgreSQL's default."""
+_SPARE_CONNECTIONS: Final = 10
+_LOOK_SECONDS: Final = 0.02
+
+
+class Database:
+    """A running PostgreSQL; see :class:`quorate.bench.load.runs.subjects.Cluster`."""
+
+    def __init__(self, directory: Path) -> None:
+        """Raises RuntimeError, or OSError."""
+        directory = directory.resolve()
+        directory.mkdir(parents=True, exist_ok=True)
+        if unprivileged():
+            directory.chmod(0o711)
+            for parent in directory.parents:
+                if not parent.stat().st_mode & 0o001:
+                    raise RuntimeError(
+                        f"PostgreSQL runs as the user nobody, who may not enter {parent}: name another --data"
+                    )
+        # The server makes its folder among the temporary files, which may be on another disk.
+        former, tempfile.tempdir = tempfile.tempdir, str(directory)
+        try:
+            self.server: Final = Postgres(unused_port(), {"max_connections": str(_CONNECTIONS)})
+        finally:
+            tempfile.tempdir = former
+
+    @property
+    def database_pid(self) -> int:
+        """The process that starts PostgreSQL's others. Raises ProcessLookupError if the server is stopped."""
+        if self.server.process is None:
+            raise ProcessLookupError("PostgreSQL is stopped")
+        return self.server.process.pid
+
+    @property
+    def pids(self) -> list[int]:
+        """Only that process."""
+        return [self.database_pid]
+
+    @property
+    def target(self) -> str:
+        """The URL of the database."""
+        return self.server.url
+
+    def admit(self, callers: int) -> None:
+        """Restarts the server with more connections if each caller cannot have one. Raises RuntimeError."""
+        if callers > CALLERS_MAX:
+            raise RuntimeError(f"--callers {callers}: at most {CALLERS_MAX:,}, since each needs a process")
+        if callers + _SPARE_CONNECTIONS > int(self.server.settings["max_connections"]):
+            self.server.settings["max_connections"] = str(callers + _SPARE_CONNECTIONS)
+            self.server.stop()
+            self.server.start()
+
+    def last_words(self) -> str:
+        """The last line of the server's log."""
+        return self.server.said().strip().rpartition("\n")[2]
+
+    def stop(self) -> None:
+        """Stops the server, and deletes its files. Safe to repeat."""
+        self.server.close()
+
+
+class OnDatabase(Database):
+    """An active process and a standby on that server. A thread restarts the one that ``recovery`` kills."""
+
+    def __init__(self, directory: Path, groups: int) -> None:
+        """Raises RuntimeError, or OSError."""
+        port = free_node_port(_PROCESSES)
+        self.health: Final = tuple(f"127.0.0.1:{port + PEER_PORTS + number}" for number in range(_PROCESSES))
+        """Of each process. They have no peers, so those ports are free."""
+        self._is_stopping: Final = threading.Event()
+        self._keeper: Final = threading.Thread(target=self._keep, daemon=True)
+        super().__init__(directory)
+        self._processes: Final = Processes(
+            self.server.url, directory, port, "--groups", str(groups), count=_PROCESSES
+        )
+        try:
+            for number in range(_PROCESSES):
+                self._processes.start(number, *self._options(number))
+            self._keeper.start()
+        except BaseException:
+            self.stop()
+            raise
+
+    def _options(self, number: int) -> tuple[str, ...]:
+        return "--data", str(self._processes.folder / f"p{number}"), "--health", self.health[number]
+
+    def _keep(self) -> None:
+        while not self._is_stopping.wait(_LOOK_SECONDS):
+            for number in range(_PROCESSES):
+                node = self._processes.running[number]
+                if node.process.poll() == -signal.SIGKILL:
+                    node.end()
+                    self._processes.launch(number, *self._options(number))
+
+    @property
+    def pids(self) -> list[int]:
+        """Quorate's processes in the order of their addresses, and then PostgreSQL's."""
+        return [*(node.process.pid for node in self._processes.running.values()), self.database_pid]
+
+    @property
+    def target(self) -> str:
+        """The URL with both processes."""
+        return self._processes.url
+
+    def last_words(self) -> str:
+        """The last line of each log."""
+        return "\n".join([super().last_words(), *self._processes.last_words().values()])
+
+    def stop(self) -> None:
+        """Stops the processes, and then the server. Safe to repeat."""
+        self._is_stopping.set()
+        try:
+            if self._keeper.ident is not None:
+                self._keeper.join()
+            self._processes.stop()
+        finally:
+            super().stop()
+
+
+def _missing() -> str | None:
+    found = programs()
+    if found is None:
+        return MISSING
+    if not (found / "initdb").exists():
+        return f"{found} has no initdb: set {VARIABLE} to the folder with PostgreSQL's programs"
+    if find_spec("psycopg") is None:
+        return "the Python package psycopg is not installed: run `pip install '.[postgres]'`"
+    return None
+
+
+def _server_version() -> str:
+    words = said([f"{programs()}/postgres", "--version"]).split()
+    return " ".join(["PostgreSQL", *words[2:3]])
+
+
+_VERSIONS: Final = versions(_server_version, "psycopg")
+
+
+class QuoratePostgres:
+    """``quorate serve --database``; see :class:`quorate.bench.load.runs.subjects.Subject`."""
+
+    name: Final = "quorate-postgres"
+    title: Final = "Quorate on PostgreSQL"
+    server: Final = name
+    note: Final = (
+        "an active process and a standby; PostgreSQL has no replica, syncs each commit, and its processor "
+        "time counts as the servers'"
+    )
+    workloads: Final = frozenset(loader.WORKLOADS)
+    spreads: Final = True
+
+    def missing(self) -> str | None:
+        """What to install first, or None."""
+        return _missing()
+
+    def version(self) -> str:
+        """The versions of Quorate, the database and the driver."""
+        return f"{product()}, {_VERSIONS()}"
+
+    def start(self, directory: Path, nodes: int, groups: int) -> OnDatabase:
+        """Starts a server and two processes, whatever ``nodes`` says. Raises RuntimeError."""
+        return OnDatabase(directory, groups)
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of the load."""
+        assert isinstance(cluster, OnDatabase)
+        arguments = LoaderArguments(
+            target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up,
+            pids=tuple(cluster.pids[:_PROCESSES]), health=cluster.health,
+        )
+        return arguments.command(loader.MODULE)
+
+
+class PostgresAlone:
+    """Statements on a table; see :class:`quorate.bench.load.runs.subjects.Subject`."""
+
+    name: Final = "postgres"
+    title: Final = "PostgreSQL (Python, psycopg)"
+    server: Final = name
+    note: Final = (
+        "no replica; syncs each commit; each caller has a connection, and runs prepared statements in "
+        "autocommit"
+    )
+    workloads: Final = POSTGRES_WORKLOADS
+    spreads: Final = True
+
+    def missing(self) -> str | None:
+        """What to install first, or None."""
+        return _missing()
+
+    def version(self) -> str:
+        """The versions of server and client."""
+        return _VERSIONS()
+
+    def start(self, directory: Path, nodes: int, groups: int) -> Database:
+        """Starts one server, whatever ``nodes`` says. Raises RuntimeError."""
+        return Database(directory)
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """Makes room for the callers, and returns the command line of the load. Raises RuntimeError."""
+        assert isinstance(cluster, Database)
+        cluster.admit(shape.callers)
+        arguments = LoaderArguments(target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up)
+        return arguments.command("quorate.bench.load.peers.postgres_load")
+
+
+ON_POSTGRES: Final[tuple[Subject, ...]] = (QuoratePostgres(), PostgresAlone())

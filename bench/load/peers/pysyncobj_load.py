@@ -1,0 +1,56 @@
+"""The load generator for PySyncObj. It only asks the leading node to make the load in its own process.
+
+``python -m quorate.bench.load.peers.pysyncobj_load --target 127.0.0.1:7000,127.0.0.1:7001 --workload write``
+"""
+
+from __future__ import annotations
+
+import socket
+
+import msgspec
+
+from quorate.bench.load.peers.catalog import PYSYNCOBJ_WORKLOADS
+from quorate.bench.load.peers.pysyncobj_server import status
+from quorate.bench.load.runs.loops import GRACE_SECONDS
+from quorate.bench.load.runs.recording import BEGUN, LoaderArguments, LoadFailed, conclude, print_begun
+from quorate.bench.load.runs.results import Load
+
+
+def leader(target: str) -> tuple[str, int]:
+    """The address of the leading node. Raises LoadFailed or OSError."""
+    for one in target.split(","):
+        host, _, port = one.rpartition(":")
+        if status((host, int(port)))["leads"]:
+            return host, int(port)
+    raise LoadFailed(f"none of {target} leads")
+
+
+def run(arguments: LoaderArguments) -> Load:
+    """Makes the load."""
+    asked = {
+        "ask": "load", "shape": arguments.shape, "seconds": arguments.seconds, "warm_up": arguments.warm_up,
+    }
+    address = leader(arguments.target)
+    with socket.create_connection(address) as connection, connection.makefile("rb") as answers:
+        connection.settimeout(arguments.seconds + arguments.warm_up + 3 * GRACE_SECONDS)
+        connection.sendall(msgspec.json.encode(asked) + b"\n")
+        for line in answers:
+            if line.strip() == BEGUN.encode():
+                print_begun()
+                continue
+            answer = msgspec.json.decode(line)
+            if "load" in answer:
+                return msgspec.convert(answer["load"], Load)
+            raise LoadFailed(answer.get("failed", "the node gave no answer"))
+    raise LoadFailed("the leading node ended")
+
+
+def main() -> None:
+    """Runs the command line."""
+    module = "quorate.bench.load.peers.pysyncobj_load"
+    arguments = LoaderArguments.parse(module, "Load PySyncObj.", PYSYNCOBJ_WORKLOADS)
+    conclude("pysyncobj", lambda: run(arguments))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,156 @@
+"""A node of PySyncObj: a program that replicates a dictionary, a counter and a queue with the library.
+
+PySyncObj has no clients, so the leader's process makes the load, as a user of the library would. A node takes
+questions as lines of JSON on its control port: for its status, or for a load.
+"""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import socketserver
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from pysyncobj import SyncObj, SyncObjConf, SyncObjException
+from pysyncobj.batteries import ReplCounter, ReplDict, ReplQueue
+
+from quorate.bench.load.peers.loading import Call, Keys, measure_threads
+from quorate.bench.load.peers.pysyncobj_server import DEFAULT, Periods
+from quorate.bench.load.runs.loops import GRACE_SECONDS
+from quorate.bench.load.runs.recording import BEGUN, LoaderArguments, LoadFailed, key_names, value_of
+from quorate.bench.load.runs.results import Load, Shape
+
+
+class Ask(msgspec.Struct, kw_only=True):
+    """A question to a node."""
+
+    ask: str
+    """``status`` or ``load``."""
+    shape: Shape | None = None
+    seconds: float = 1.0
+    warm_up: float = 0.0
+
+
+class Answer(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """A node's answer."""
+
+    leads: bool = False
+    ready: bool = False
+    failed: str | None = None
+    load: Load | None = None
+
+
+class Node:
+    """The replicated objects, and the load on them."""
+
+    def __init__(self, own: str, others: list[str], directory: Path, periods: Periods) -> None:
+        self.entries: Final[Any] = ReplDict()
+        self.count: Final[Any] = ReplCounter()
+        self.queue: Final[Any] = ReplQueue()
+        configuration = SyncObjConf(
+            autoTickPeriod=periods.tick_seconds, appendEntriesPeriod=periods.append_seconds,
+            journalFile=str(directory / "journal"), fullDumpFile=str(directory / "dump"),
+        )
+        consumers = [self.entries, self.count, self.queue]
+        self.replication: Final[Any] = SyncObj(own, others, conf=configuration, consumers=consumers)
+
+    def status(self) -> Answer:
+        """Whether the node leads, and whether it is ready."""
+        leads = str(self.replication._getLeader()) == str(self.replication.selfNode)
+        return Answer(leads=leads, ready=bool(self.replication.isReady()))
+
+    def load(self, asked: Ask, begun: Callable[[], None]) -> Load:
+        """Makes a load. Raises LoadFailed or SyncObjException."""
+        if asked.shape is None:
+            raise LoadFailed("a load needs a shape")
+        arguments = LoaderArguments(
+            target="", shape=asked.shape, seconds=asked.seconds, warm_up=asked.warm_up
+        )
+        value = value_of(asked.shape)
+        for name in key_names(asked.shape.keys):
+            self.entries.set(name, value)
+        self.entries.set(key_names(asked.shape.keys)[0], value, sync=True, timeout=GRACE_SECONDS)
+        calls = [self._operation(asked.shape, caller) for caller in range(asked.shape.callers)]
+        load = measure_threads(arguments, calls, (SyncObjException,), begun)
+        # This is also the server's process, so its processor time counts as the server's.
+        return msgspec.structs.replace(load, cpu_seconds=None)
+
+    def _operation(self, shape: Shape, caller: int) -> Call:
+        """What a caller repeats."""
+        keys, value = Keys(shape, caller), value_of(shape)
+        wait = {"sync": True, "timeout": GRACE_SECONDS}
+
+        def pair() -> None:
+            self.queue.put(value, **wait)
+            self.queue.get(**wait)
+
+        calls: dict[str, Call] = {
+            "write": lambda: self.entries.set(keys.name(), value, **wait),
+            "counter": lambda: self.count.inc(**wait), "queue": pair,
+        }
+        return calls[shape.workload]
+
+
+class Control(socketserver.ThreadingTCPServer):
+    """Answers questions, with a thread for each connection."""
+
+    allow_reuse_address = True
+    daemon_threads = True
+
+    def __init__(self, port: int, node: Node) -> None:
+        super().__init__(("127.0.0.1", port), Questions)
+        self.node: Final = node
+
+
+class Questions(socketserver.StreamRequestHandler):
+    """One connection."""
+
+    server: Control
+
+    def handle(self) -> None:
+        """Answers until the connection ends."""
+        with suppress(ConnectionError):
+            for line in self.rfile:
+                self._write(msgspec.json.encode(self._answer(msgspec.json.decode(line, type=Ask))))
+
+    def _answer(self, asked: Ask) -> Answer:
+        if asked.ask == "status":
+            return self.server.node.status()
+        try:
+            return Answer(load=self.server.node.load(asked, lambda: self._write(BEGUN.encode())))
+        except (LoadFailed, SyncObjException) as error:
+            return Answer(failed=str(error))
+
+    def _write(self, line: bytes) -> None:
+        self.wfile.write(line + b"\n")
+        self.wfile.flush()
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.load.peers.pysyncobj_node")
+    parser.add_argument("--own", required=True, help="address of this node, host:port")
+    parser.add_argument("--others", default="", help="addresses of the other nodes, separated by commas")
+    parser.add_argument("--control", type=int, required=True, help="port for questions")
+    parser.add_argument("--directory", type=Path, required=True)
+    parser.add_argument("--tick-seconds", type=float, default=DEFAULT.tick_seconds)
+    parser.add_argument("--append-seconds", type=float, default=DEFAULT.append_seconds)
+    given = parser.parse_args()
+    others = [one for one in given.others.split(",") if one]
+    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(0))
+    periods = Periods(given.tick_seconds, given.append_seconds)
+    node = Node(given.own, others, given.directory, periods)
+    with Control(given.control, node) as control:
+        try:
+            control.serve_forever(poll_interval=0.1)
+        finally:
+            node.replication.destroy()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,239 @@
+"""How a cluster bears more than it can do: ``python -m quorate.bench.pressure``.
+
+It starts three nodes, and puts them under pressure in four ways: with five times as many callers as they need
+for their best throughput, with a thousand new connections a second, with the same while thousands of others
+are idle, and with clients that do not read their answers. While connections come, a few callers write, and
+their latencies are printed without and with the connections. After each phase the terms of all groups show
+whether there was an election. A full disk is a test of its own, ``tests/cluster/test_filled_disks.py``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import time
+from statistics import median
+from typing import Final
+
+import trio
+
+from quorate.bench.harness.nodes.beside import Beside, Latency
+from quorate.bench.harness.nodes.measured import SETTLE_SECONDS, WARM_UP_SECONDS, Nodes, nodes
+from quorate.bench.harness.programs.arguments import option
+from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.load.pressure.connects import Dialler, Served
+from quorate.bench.load.runs.loops import drive
+from quorate.bench.load.runs.operations import operation, prepare
+from quorate.bench.load.runs.recording import Seen
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.sampling import resident_mb, spent
+from quorate.primitives.errors import QuorateError
+from quorate.router.addresses import split_address
+from quorate.router.client.client import Client, connect
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import FrameKind, encode_control
+
+UNREAD_REQUESTS: Final = 2000
+"""Requests for the shard map that a client sends without reading an answer. Each answer has some 50 KB."""
+TURNS: Final = 5
+"""How often latencies are measured with new connections and without."""
+SILENCE_SECONDS: Final = 60
+"""A node disconnects a client that has read nothing for 40 s while answers wait."""
+
+
+def run(arguments: argparse.Namespace) -> None:
+    """Runs the measurements. Raises RuntimeError."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    phases = {
+        "overload": overload, "connects": new_connections, "idle": idle_connections, "readers": slow_readers,
+    }
+    with nodes(arguments.port, arguments.groups) as cluster:
+        time.sleep(SETTLE_SECONDS)
+        for name in arguments.phases.split(","):
+            if name not in phases:
+                raise RuntimeError(f"there is no phase {name!r}; the phases are {', '.join(phases)}")
+            before = cluster.run(terms, cluster)
+            phases[name](cluster, arguments)
+            after = cluster.run(terms, cluster)
+            changed = sum(after[group] != term for group, term in before.items())
+            print(f"{name}: elections in {changed} of {len(before)} groups", flush=True)
+
+
+async def terms(cluster: Nodes) -> dict[int, int]:
+    """The term of each group. Every election begins a new one."""
+    found: dict[int, int] = {}
+    for name in cluster.names:
+        async with connect(cluster.url(name)) as client:
+            for one in (await client.status())["groups"]:
+                found[one["group"]] = max(found.get(one["group"], 0), one["term"])
+    return found
+
+
+# --- More callers than the cluster can serve --------------------------------------------------------------
+
+
+def overload(cluster: Nodes, arguments: argparse.Namespace) -> None:
+    """Compares the throughput of many callers with that of five times as many."""
+    rates = []
+    for times in (1, 5):
+        shape = Shape(workload="write", callers=times * arguments.callers, groups=arguments.groups)
+        seen, lost = cluster.run(write_all, cluster.target, shape, arguments.clients, arguments.seconds)
+        rates.append(len(seen.latencies) / seen.seconds)
+        errors = f"{seen.errors} errors, the last one {seen.last_error!r}" if seen.errors else "no errors"
+        print(f"{shape.callers} callers: {rates[-1]:.0f} writes a second, {errors}, {lost} sessions lost",
+              flush=True)
+    print(f"five times the load: {rates[1] / rates[0]:.0%} of the throughput", flush=True)
+
+
+async def write_all(url: str, shape: Shape, clients: int, seconds: float) -> tuple[Seen, int]:
+    """Makes a load of ``quorate bench`` with its callers spread over clients. Returns what came of the calls,
+    and how many clients have lost a lease."""
+    lost = 0
+
+    async def hold(client: Client, number: int) -> None:
+        """Holds a lock, which is lost with the session."""
+        nonlocal lost
+        try:
+            async with client.lock(f"held-{number}"):
+                await trio.sleep_forever()
+        except QuorateError:
+            lost += 1
+
+    async with trio.open_nursery() as nursery:
+        shared = [await nursery.start(_connected, url) for _ in range(clients)]
+        for number, client in enumerate(shared):
+            nursery.start_soon(hold, client, number)
+        await prepare(shared[0], shape)
+        calls = [operation(shared[caller % clients], url, shape, caller) for caller in range(shape.callers)]
+        await drive(calls, None, WARM_UP_SECONDS)
+        seen = await drive(calls, None, seconds)
+        nursery.cancel_scope.cancel()
+    return seen, lost
+
+
+async def _connected(url: str, *, task_status: trio.TaskStatus[Client]) -> None:
+    async with connect(url) as client:
+        task_status.started(client)
+        await trio.sleep_forever()
+
+
+# --- Connections ------------------------------------------------------------------------------------------
+
+
+def new_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
+    """Opens and closes connections at a steady rate. Measures their cost, then other callers before and
+    meanwhile."""
+    with Dialler(_addresses(cluster)) as dialler:
+        before = _cpu_seconds(cluster)
+        time.sleep(arguments.seconds)
+        at_rest = _cpu_seconds(cluster) - before
+        served = dialler.come_and_go(arguments.rate, arguments.seconds)
+        spent_s = _cpu_seconds(cluster) - before - at_rest * (1 + served.seconds / arguments.seconds)
+        there, here = (one / served.connections * 1e6 for one in (spent_s, served.cpu_seconds))
+        print(f"a connection takes {there:.0f} µs of processor time on its node, and {here:.0f} µs here",
+              flush=True)
+        with Beside(cluster.url()) as beside:
+            _compare(arguments, beside, dialler)
+
+
+def idle_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
+    """Opens many connections and leaves them open. Measures other callers before and meanwhile, also while
+    more connections come and go."""
+    with Beside(cluster.url()) as beside, Dialler(_addresses(cluster)) as dialler:
+        print(f"without idle connections: {beside.measure(arguments.seconds)}", flush=True)
+        memory = _resident_mib(cluster)
+        took = dialler.keep(arguments.connections)
+        print(f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
+              f"{_resident_mib(cluster) - memory:.0f} MiB", flush=True)
+        time.sleep(SETTLE_SECONDS)
+        _compare(arguments, beside, dialler)
+
+
+def _compare(arguments: argparse.Namespace, beside: Beside, dialler: Dialler) -> None:
+    """Measures the other callers with and without new connections in turns, since other programs disturb some
+    of them."""
+    turn = arguments.seconds / TURNS
+    usual, pressed, served = list[Latency](), list[Latency](), list[Served]()
+    for _ in range(TURNS):
+        usual.append(beside.measure(turn))
+        served.append(dialler.come_and_go(arguments.rate, turn))
+        pressed.append(beside.take())
+    p99, pressed_p99 = (median(one.p99_ms for one in found) for found in (usual, pressed))
+    rate = sum(one.connections for one in served) / sum(one.seconds for one in served)
+    print(f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
+          f"{rate:.0f} new connections a second; the slowest was greeted after "
+          f"{max(one.slowest_ms for one in served):.0f} ms", flush=True)
+
+
+def _addresses(cluster: Nodes) -> list[tuple[str, int]]:
+    return [split_address(cluster.url(name).removeprefix("quorate://")) for name in cluster.names]
+
+
+def _cpu_seconds(cluster: Nodes) -> float:
+    return sum(spent(pid).cpu_seconds for pid in cluster.pids)
+
+
+# --- Clients that do not read -----------------------------------------------------------------------------
+
+
+def slow_readers(cluster: Nodes, arguments: argparse.Namespace) -> None:
+    """Makes clients ask for much and read nothing, and measures the memory of the nodes."""
+    before = _resident_mib(cluster)
+    open_after, most = cluster.run(_read_nothing, arguments.readers, cluster)
+    print(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
+          f"{open_after} were still connected after {SILENCE_SECONDS} s", flush=True)
+
+
+async def _read_nothing(readers: int, cluster: Nodes) -> tuple[int, float]:
+    request = encode_control(FrameKind.MAP_REQUEST, [])
+    connected, most, addresses = readers, 0.0, _addresses(cluster)
+
+    async def ask(address: tuple[str, int]) -> None:
+        nonlocal connected
+        stream = await trio.open_tcp_stream(*address)
+        try:
+            await stream.send_all(encode_hello("pressure"))
+            await stream.receive_some(4096)
+            await stream.send_all(request * UNREAD_REQUESTS)
+            while True:
+                await trio.sleep(1)
+                await stream.send_all(request)
+        except trio.BrokenResourceError:
+            connected -= 1
+
+    with trio.move_on_after(SILENCE_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for number in range(readers):
+                nursery.start_soon(ask, addresses[number % len(addresses)])
+            while True:
+                await trio.sleep(0.5)
+                most = max(most, _resident_mib(cluster))
+    return connected, most
+
+
+def _resident_mib(cluster: Nodes) -> float:
+    """Memory of the largest node."""
+    return max(map(resident_mb, cluster.pids)) * 1e6 / (1 << 20)
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.pressure", description=__doc__)
+    option(parser, "--phases", "what to measure, in this order", default="overload,connects,idle,readers")
+    option(parser, "--callers", "callers for the best throughput", type=int, default=256)
+    option(parser, "--clients", "clients that they share", type=int, default=8)
+    option(parser, "--connections", "idle connections", type=int, default=10_000)
+    option(parser, "--rate", "new connections a second", type=int, default=1000)
+    option(parser, "--readers", "clients that do not read", type=int, default=100)
+    option(parser, "--groups", "data groups", type=int, default=4)
+    option(parser, "--seconds", "length of the phases", type=float, default=10)
+    option(parser, "--port", "port of the first node", type=int, default=30400)
+    arguments = parser.parse_args()
+    with failing_in_one_line("quorate.bench.pressure"):
+        run(arguments)
+
+
+if __name__ == "__main__":
+    end_by_term()
+    main()

@@ -1,0 +1,155 @@
+"""Compares two runs, or two systems of one run, with a verdict on each figure.
+
+A figure has changed if its median moved by more than the threshold, the ranges of the repeats do not overlap,
+and the gap between them is more than half of their mean length. Of unchanged figures with normally
+distributed noise, 3.4 % pass with three repeats on each side, and 0.6 % with four.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any, Final
+
+from quorate.bench.load.runs.medians import FAILED, Medians, Spread, group, more_is_better
+from quorate.bench.load.runs.results import Run, Shape
+from quorate.bench.load.runs.shapes import order
+
+THRESHOLD: Final = 0.05
+REPEATS_MIN: Final = 3
+
+
+class Verdict(StrEnum):
+    """The verdict on a figure."""
+
+    BETTER = "better"
+    WORSE = "worse"
+    SAME = "same within noise"
+    TOO_FEW = "too few repeats"
+
+
+@dataclass(frozen=True, slots=True)
+class Compared:
+    """A figure that both sides have."""
+
+    subject: str
+    """The system. If two systems are compared, the one that is not the base."""
+    shape: Shape
+    figure: str
+    old: Spread
+    new: Spread
+    verdict: Verdict
+
+    @property
+    def change(self) -> float | None:
+        """Of the median, relative to the old one; None if that is 0."""
+        return self.new.median / self.old.median - 1 if self.old.median else None
+
+
+@dataclass(frozen=True, slots=True)
+class Unmatched:
+    """Figures of one load that only one side has."""
+
+    subject: str
+    shape: Shape
+    side: str
+    """``old``, ``new``, or the name of a system."""
+    figures: tuple[str, ...]
+
+
+@dataclass(slots=True)
+class Comparison:
+    """The verdicts on all figures."""
+
+    lines: list[Compared] = field(default_factory=list)
+    alone: list[Unmatched] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """Other causes of a change: different computers, for instance."""
+
+    def of(self, verdict: Verdict) -> list[Compared]:
+        """Lines with a verdict."""
+        return [line for line in self.lines if line.verdict is verdict]
+
+
+def judge(name: str, old: Spread, new: Spread, threshold: float = THRESHOLD) -> Verdict:
+    """The verdict on the named figure."""
+    if min(len(old.values), len(new.values)) < REPEATS_MIN:
+        return Verdict.TOO_FEW
+    gap = max(new.low - old.high, old.low - new.high)
+    noise = ((old.high - old.low) + (new.high - new.low)) / 4
+    if gap <= noise or abs(new.median - old.median) <= threshold * old.median:
+        return Verdict.SAME
+    return Verdict.BETTER if (new.median > old.median) is bool(more_is_better(name)) else Verdict.WORSE
+
+
+def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison:
+    """Compares two runs."""
+    found = Comparison(notes=list(_differences(old, new)))
+    olds, news = ({(one.subject, one.shape): one for one in group(run.measurements)} for run in (old, new))
+    for key in sorted((*olds, *(key for key in news if key not in olds)), key=_place):
+        _add(found, *key, ("old", olds.get(key)), ("new", news.get(key)), threshold)
+    return found
+
+
+def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Comparison:
+    """Compares ``base``, as the new side, with each other system of a run."""
+    found = Comparison(notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note])
+    medians = {(one.subject, one.shape): one for one in group(run.measurements)}
+    for peer in dict.fromkeys(subject for subject, _ in medians if subject != base):
+        for shape in sorted({shape for subject, shape in medians if subject in (peer, base)}, key=_by_load):
+            theirs, ours = (medians.get((name, shape)) for name in (peer, base))
+            _add(found, peer, shape, (peer, theirs), (base, ours), threshold)
+    return found
+
+
+def _add(
+    found: Comparison, subject: str, shape: Shape, old: tuple[str, Medians | None],
+    new: tuple[str, Medians | None], threshold: float,
+) -> None:
+    """Adds the figures of one load."""
+    olds, news = (_judgeable(side[1]) for side in (old, new))
+    for name in (name for name in olds if name in news):
+        if name != FAILED.name or olds[name].high or news[name].high:
+            verdict = judge(name, olds[name], news[name], threshold)
+            found.lines.append(Compared(subject, shape, name, olds[name], news[name], verdict))
+    for (side, _), mine, others in ((old, olds, news), (new, news, olds)):
+        if only := tuple(name for name in mine if name not in others and name != FAILED.name):
+            found.alone.append(Unmatched(subject, shape, side, only))
+
+
+def _judgeable(one: Medians | None) -> dict[str, Spread]:
+    """Figures that can be better or worse."""
+    figures = one.figures if one else {}
+    return {name: spread for name, spread in figures.items() if more_is_better(name) is not None}
+
+
+def _place(key: tuple[str, Shape]) -> tuple[Any, ...]:
+    """The sort key of a load on a system."""
+    return (key[0], *_by_load(key[1]))
+
+
+def _by_load(shape: Shape) -> tuple[Any, ...]:
+    return (shape.workload, *order(shape))
+
+
+def _differences(old: Run, new: Run) -> Iterable[str]:
+    """Differences of computers, versions and failures, which can change figures, too."""
+    for name, was, now in old.machine.differences(new.machine):
+        yield f"the machines differ: {name} was {was}, now {now}"
+    versions = {one.name: one.version for one in old.subjects}
+    for one in new.subjects:
+        was = versions.get(one.name, one.version)
+        if was != one.version:
+            yield f"{one.name}: version {was or 'unknown'} before, {one.version or 'unknown'} now"
+    for side, run in (("old", old), ("new", new)):
+        counted = Counter((one.subject, one.shape.workload) for one in run.failed)
+        for (subject, workload), count in counted.items():
+            yield f"{side}: measurements of {subject}, {workload} that failed: {count}"
+
+
+def counts(comparison: Comparison) -> str:
+    """The number of figures with each verdict, as one line."""
+    parts: Sequence[str] = [f"{len(comparison.of(verdict))} {verdict}" for verdict in Verdict]
+    return f"{len(comparison.lines)} figures: {', '.join(parts)}"

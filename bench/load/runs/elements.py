@@ -1,0 +1,87 @@
+"""Elements of HTML reports: tables, plots, and where the figures come from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from html import escape
+from typing import Final, Protocol
+
+from quorate.bench.harness.pages import CSS
+from quorate.bench.load.runs.plots import Panel, colour
+from quorate.bench.load.runs.results import MachineInfo
+
+STYLE: Final = (
+    CSS
+    + """
+@media(prefers-color-scheme:dark){
+:root{color-scheme:dark;--ink:#e3e6ea;--soft:#9aa3ad;--line:#2f363f;--good:#56c490;--bad:#e5604f;--open:#dcb65a;
+--paper:#171b20;--back:#0f1216}
+img{filter:invert(1) hue-rotate(180deg)}}
+img{width:100%}figure{margin:0}nav{margin:8px 0}
+.plots{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(100%,330px),1fr));gap:22px 26px}
+figcaption{color:var(--soft);font-size:12px}
+figcaption b{display:block;font-weight:600;color:var(--ink);font-size:13px}
+.scroll,pre{overflow-x:auto}
+td.text{min-width:11em}td.word,th.word{text-align:left}td small{color:var(--soft)}
+"""
+)
+
+
+class Measured(Protocol):
+    """Figures with their origin, which msgspec can encode."""
+
+    @property
+    def began(self) -> str:
+        """When the measurement began, in UTC."""
+
+    @property
+    def machine(self) -> MachineInfo:
+        """Where it ran."""
+
+    @property
+    def command(self) -> str:
+        """The command line that repeats it."""
+
+
+def table(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
+    """A table of HTML cells. A cell that begins with ``<t`` has its own element."""
+
+    def row(cells: Iterable[str], tag: str) -> str:
+        return "<tr>" + "".join(c if c.startswith("<t") else f"<{tag}>{c}</{tag}>" for c in cells) + "</tr>"
+
+    inner = row(head, "th") + "".join(row(cells, "td") for cells in rows)
+    return f'<div class="scroll"><table>{inner}</table></div>'
+
+
+def text_cell(text: str) -> str:
+    """A cell for long text."""
+    return f'<td class="text">{escape(text)}</td>'
+
+
+def word_cell(text: str, tag: str = "td") -> str:
+    """A cell for a few words."""
+    return f'<{tag} class="word">{escape(text)}</{tag}>'
+
+
+def swatch(number: int) -> str:
+    """A square in the colour of a series."""
+    return f'<i style="background:{colour(number)}"></i>'
+
+
+def plots(panels: Iterable[Panel]) -> str:
+    """Plots side by side, as many as fit."""
+    figures = "".join(
+        f"<figure><figcaption><b>{escape(one.title)}</b>{escape(one.about)}</figcaption>{one.image}</figure>"
+        for one in panels
+    )
+    return f'<div class="plots">{figures}</div>' if figures else ""
+
+
+def origin(measured: Measured) -> str:
+    """The computer, the time and the command of a measurement."""
+    machine = measured.machine
+    facts = (
+        f"begun {measured.began}", machine.cpu, f"{machine.cores} cores", f"{machine.memory_gb:g} GB",
+        machine.system, f"Python {machine.python}", machine.disk,
+    )
+    return f"<p>{escape(' · '.join(facts))}</p><pre>{escape(measured.command)}</pre>"

@@ -1,0 +1,119 @@
+"""Writers, and many watchers that receive every event. It runs on trio and on asyncio.
+
+An operation is an event that reached a watcher. A latency is the time from a write until the last watcher has
+its event. The measurement ends when every watcher has every event.
+"""
+
+from __future__ import annotations
+
+import resource
+import time
+from array import array
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import anyio
+
+from quorate.bench.load.runs.recording import Latencies, LoadFailed, Pace
+from quorate.bench.load.runs.results import Load
+
+WATCHERS: Final = 1000
+SETTLE_SECONDS: Final = 60.0
+"""For the last events to arrive."""
+_MORE_FILES: Final = 200
+"""Open files of the process besides the watchers' connections."""
+
+
+class Board:
+    """How many events each watcher has received, and when the last watcher received each event. All watchers
+    receive them in the same order."""
+
+    def __init__(self, watchers: int = WATCHERS) -> None:
+        """Raises LoadFailed if the process may not open so many connections."""
+        allow_files(watchers + _MORE_FILES)
+        self._received: Final = [0] * watchers
+        self._watchers_at: Final = Counter({0: watchers})
+        """How many watchers have received so many events."""
+        self.arrived: Final = array("d")
+        """When the last watcher received each event."""
+        self._wanted = 0
+        self._has_wanted = anyio.Event()
+
+    @property
+    def watchers(self) -> range:
+        """The watchers' numbers."""
+        return range(len(self._received))
+
+    def receive(self, watcher: int, events: int = 1) -> None:
+        """A watcher received its next events."""
+        before = self._received[watcher]
+        self._received[watcher] = before + events
+        self._watchers_at[before + events] += 1
+        self._watchers_at[before] -= 1
+        if self._watchers_at[before]:
+            return
+        del self._watchers_at[before]
+        if before > len(self.arrived):
+            return
+        now = time.perf_counter()
+        while len(self.arrived) not in self._watchers_at:
+            self.arrived.append(now)
+        if len(self.arrived) >= self._wanted:
+            self._has_wanted.set()
+
+    async def until(self, count: int) -> None:
+        """Waits until all watchers have received so many events. Raises LoadFailed if one received more."""
+        self._wanted, self._has_wanted = count, anyio.Event()
+        if len(self.arrived) < count:
+            await self._has_wanted.wait()
+        if max(self._received) > count:
+            raise LoadFailed(f"watchers received more than the {count} events that were written")
+
+
+Put = Callable[[int], Awaitable[int]]
+"""Writes for the caller with this number. Returns a number by which writes can be ordered."""
+
+
+async def measure(
+    board: Board, put: Put, callers: int, warm_up: float, seconds: float, begun: Callable[[], None]
+) -> Load:
+    """Writes for some time, after the warm-up. Raises LoadFailed or TimeoutError."""
+    if warm_up:
+        await _run(board, put, callers, warm_up)
+    begun()
+    cpu = time.process_time()
+    latencies, elapsed = await _run(board, put, callers, seconds)
+    cpu = time.process_time() - cpu
+    operations, extra = len(latencies) * len(board.watchers), {"writes_per_s": len(latencies) / elapsed}
+    return latencies.load(operations, elapsed, cpu_seconds=cpu, extra=extra)
+
+
+async def _run(board: Board, put: Put, callers: int, seconds: float) -> tuple[Latencies, float]:
+    """The latency of each write, and the seconds that all of it took."""
+    began, first = time.perf_counter(), len(board.arrived)
+    pace, puts = Pace(None, began, seconds), list[tuple[int, float]]()
+
+    async def write(caller: int) -> None:
+        while (begun := pace.next(time.perf_counter())) is not None:
+            puts.append((await put(caller), begun))
+
+    async with anyio.create_task_group() as tasks:
+        for caller in range(callers):
+            tasks.start_soon(write, caller)
+    with anyio.fail_after(SETTLE_SECONDS):
+        await board.until(first + len(puts))
+    elapsed, latencies = time.perf_counter() - began, Latencies()
+    for number, (_, begun) in enumerate(sorted(puts), start=first):
+        latencies.record(board.arrived[number] - begun)
+    return latencies, elapsed
+
+
+def allow_files(count: int) -> None:
+    """Lets the process open so many files. Raises LoadFailed if it may not."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft != resource.RLIM_INFINITY and soft < count:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (count, max(hard, count)))
+        except (ValueError, OSError):
+            raise LoadFailed(f"{count} open files are needed, {hard} are allowed: raise ulimit -n") from None

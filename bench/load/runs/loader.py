@@ -1,0 +1,123 @@
+"""The load generator for Quorate: ``python -m quorate.bench.load.runs.loader --target URL --workload write
+--callers 64``.
+
+All callers run in one process. They share one client, or ``--clients`` of them. It prints a
+:class:`~quorate.bench.load.runs.results.Load` as its last line.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from importlib import import_module
+from typing import Final
+
+import anyio
+import trio
+
+from quorate.bench.load.fleet.clients import CLIENT_SECONDS, connected, register
+from quorate.bench.load.fleet.files import check_servers
+from quorate.bench.load.runs import loops, scenarios
+from quorate.bench.load.runs.operations import operation, prepare
+from quorate.bench.load.runs.recording import (
+    LoaderArguments,
+    LoadFailed,
+    conclude,
+    print_begun,
+    print_ended,
+    settle_process,
+)
+from quorate.bench.load.runs.results import Load
+from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import Client, connect
+from quorate.shards.node.embedded.embedding import embedded
+
+MODULE: Final = "quorate.bench.load.runs.loader"
+CALLS: Final = (
+    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "queue", "sessions",
+    "semaphore", "read-write-lock",
+    "latch", "barrier", "id-generator", "group",
+    "counter-map", "multimap",
+    "work-queue",
+    "sorted-map", "sorted-set",
+    "log",
+    "tree",
+    "kv", "transaction",
+)
+"""Workloads in which each caller repeats one operation."""
+SCENARIOS: Final = {
+    "election": scenarios.hand_over, "fanout": scenarios.fan_out, "recovery": scenarios.recover,
+}
+WORKLOADS: Final = (*CALLS, *SCENARIOS)
+LOOPS: Final = ("trio", "asyncio", "uvloop")
+"""Event loops for the client. The scenarios need the first."""
+EMBEDDED: Final = "embedded:"
+"""A target that begins with this names the directory of a node to run in this process."""
+MORE_SECONDS: Final = 120.0
+"""How long a load may take besides its warm-up and measurement."""
+
+
+async def measure(
+    arguments: LoaderArguments, begun: Callable[[], None], ended: Callable[[], None] = lambda: None
+) -> Load:
+    """Makes the load. ``begun`` is called when the warm-up is over, and ``ended`` before several clients are
+    closed. Raises QuorateError, OSError or LoadFailed, perhaps in a group."""
+    shape, url = arguments.shape, arguments.target
+    more_seconds = MORE_SECONDS + CLIENT_SECONDS * (shape.clients - 1)
+    with anyio.fail_after(arguments.warm_up + arguments.seconds + more_seconds):
+        if shape.workload in SCENARIOS:
+            return await SCENARIOS[shape.workload](arguments, begun)
+        if shape.clients > 1:
+            return await _spread(arguments, begun, ended)
+        async with _client(url, shape.groups) as client:
+            await prepare(client, shape)
+            operations = [operation(client, url, shape, caller) for caller in range(shape.callers)]
+            return await loops.measure(operations, arguments, begun)
+
+
+async def _spread(arguments: LoaderArguments, begun: Callable[[], None], ended: Callable[[], None]) -> Load:
+    shape, url = arguments.shape, arguments.target
+    if url.startswith(EMBEDDED):
+        raise LoadFailed(f"--clients {shape.clients}: an embedded node has one client; leave out --clients")
+    check_servers(arguments.pids, shape.clients)
+    async with connected(url, shape.clients) as clients:
+        await prepare(clients[0], shape)
+        operations = [
+            operation(clients[caller % shape.clients], url, shape, caller) for caller in range(shape.callers)
+        ]
+        await register(clients, operations, shape)
+        load = await loops.measure(operations, arguments, begun)
+        ended()
+    return load
+
+
+def _client(target: str, groups: int) -> AbstractAsyncContextManager[Client]:
+    if target.startswith(EMBEDDED):
+        return embedded(target.removeprefix(EMBEDDED), groups=groups)
+    return connect(target)
+
+
+def main() -> None:
+    """Runs the command line."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--loop", choices=LOOPS, default="trio")
+    own, others = parser.parse_known_args()
+    about = f"Load a running Quorate cluster. --loop chooses the client's event loop: {', '.join(LOOPS)}."
+    workloads = WORKLOADS if own.loop == "trio" else CALLS
+    arguments = LoaderArguments.parse(MODULE, about, workloads, others, spreads=True)
+    settle_process()
+    conclude(arguments.shape.workload, lambda: _run(own.loop, arguments), (QuorateError, ModuleNotFoundError))
+
+
+def _run(loop: str, arguments: LoaderArguments) -> Load:
+    if loop == "trio":
+        return trio.run(measure, arguments, print_begun, print_ended)
+    factory = import_module("uvloop").new_event_loop if loop == "uvloop" else None
+    with asyncio.Runner(loop_factory=factory) as runner:
+        return runner.run(measure(arguments, print_begun, print_ended))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,97 @@
+"""Several runs as one comparison."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from quorate.bench.load.runs.medians import Medians, group
+from quorate.bench.load.runs.results import Failed, Measurement, Run, Shape, SubjectInfo
+from quorate.bench.load.runs.shapes import order
+
+BASE: Final = "quorate"
+"""The system that others are compared with, unless the user names another."""
+
+
+@dataclass(frozen=True, slots=True)
+class Merged:
+    """The systems and figures of all runs."""
+
+    runs: Sequence[Run]
+    base: str
+    """The system with which the others are compared."""
+    subjects: Sequence[SubjectInfo]
+    """Systems with figures, the base first."""
+    missing: Sequence[SubjectInfo]
+    by_load: Mapping[tuple[str, Shape], Medians]
+    """By system and shape."""
+    failed: Sequence[Failed]
+
+    @property
+    def medians(self) -> list[Medians]:
+        """In the order of their first measurements."""
+        return list(self.by_load.values())
+
+    @property
+    def workloads(self) -> list[str]:
+        """In the order of the run."""
+        return list(dict.fromkeys(shape.workload for _, shape in self.by_load))
+
+    def shapes(self, workload: str) -> list[Shape]:
+        """The loads of a workload, sorted."""
+        return sorted({shape for _, shape in self.by_load if shape.workload == workload}, key=order)
+
+    def find(self, subject: str, shape: Shape) -> Medians | None:
+        """The figures of one load on one system."""
+        return self.by_load.get((subject, shape))
+
+    def of(self, workload: str) -> list[SubjectInfo]:
+        """The systems with figures of a workload."""
+        having = {subject for subject, shape in self.by_load if shape.workload == workload}
+        return [one for one in self.subjects if one.name in having]
+
+
+def merge(runs: Sequence[Run], base: str) -> Merged:
+    """Puts runs together. If two runs measured a system with the same load, or in different versions, it
+    becomes two systems, and the later one is named after its run."""
+    subjects: dict[str, SubjectInfo] = {}
+    measurements: list[Measurement] = []
+    failed: list[Failed] = []
+    for number, run in enumerate(runs, 1):
+        names = _names(number, run, subjects, measurements)
+        for one in run.subjects:
+            name = names[one.name]
+            if name not in subjects or subjects[name].missing:
+                title = one.title if name == one.name else f"{one.title}, run {number}"
+                subjects[name] = msgspec.structs.replace(one, name=name, title=title)
+        for taken in run.measurements:
+            name = names.setdefault(taken.subject, taken.subject)
+            subjects.setdefault(name, SubjectInfo(name=name, title=name))
+            measurements.append(msgspec.structs.replace(taken, subject=name))
+        failed += [
+            msgspec.structs.replace(one, subject=names.get(one.subject, one.subject)) for one in run.failed
+        ]
+    having = {one.subject for one in measurements}
+    shown = sorted((one for one in subjects.values() if one.name in having), key=lambda one: one.name != base)
+    missing = [one for one in subjects.values() if one.name not in having]
+    by_load = {(one.subject, one.shape): one for one in group(measurements)}
+    return Merged(list(runs), base, shown, missing, by_load, failed)
+
+
+def _names(
+    number: int, run: Run, subjects: dict[str, SubjectInfo], measurements: Sequence[Measurement]
+) -> dict[str, str]:
+    """The new names of a run's systems, so that they differ from those of earlier runs where needed."""
+    taken = {(one.subject, one.shape) for one in measurements}
+    again = {one.subject for one in run.measurements if (one.subject, one.shape) in taken}
+    others = {
+        one.name
+        for one in run.subjects
+        if one.name in subjects and not one.missing
+        and not subjects[one.name].missing and subjects[one.name].version != one.version
+    }
+    apart = again | others
+    return {one.name: f"{one.name} (run {number})" if one.name in apart else one.name for one in run.subjects}

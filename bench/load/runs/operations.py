@@ -1,0 +1,292 @@
+"""The operations that callers repeat on Quorate, with the public client."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+from quorate.bench.load.runs.loops import Operation
+from quorate.bench.load.runs.recording import batches, key_name, key_names, value_of
+from quorate.bench.load.runs.results import Shape
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
+from quorate.primitives.types.group.handle import Membership
+from quorate.primitives.types.kv.handle import Check, Put
+from quorate.primitives.types.kv.machine import STEPS_MAX
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
+from quorate.router.client.client import Client, connect
+from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
+
+ENTRIES: Final = "bench-entries"
+WRITES_OF_TEN: Final = 1
+"""Writes among ten calls of ``mixed``, and writers among ten holders of the read-write lock."""
+PERMITS: Final = 8
+"""Permits of the semaphore that all callers share."""
+HISTORY_SECONDS: Final = 10
+"""How long the key space keeps its history."""
+SHOPS: Final = PARTITIONS_DEFAULT
+"""Keys under which transactions change primitives: as many as the map of ``write`` has partitions."""
+_BATCH_BYTES: Final = 1 << 18
+TASKS_WAITING: Final = 10_000
+"""Tasks that wait in a work queue all the time."""
+
+
+async def prepare(client: Client, shape: Shape) -> None:
+    """Creates what the workload needs."""
+    if shape.workload in ("write", "read", "read-sequential", "mixed", "sessions"):
+        await fill(entries(client, shape), shape)
+    elif shape.workload == "counter":
+        await client.counter("bench-count").set(0)
+    elif shape.workload == "counter-map":
+        await client.counter_map("bench-counts").add_many(dict.fromkeys(key_names(shape.keys), 0))
+    elif shape.workload == "multimap":
+        await client.multimap("bench-values").put_many((key, 0) for key in key_names(shape.keys))
+    elif shape.workload == "queue":
+        await client.queue("bench-queue").clear()
+    elif shape.workload == "work-queue":
+        jobs, submitted = client.work_queue("bench-work"), value_of(shape)
+        await jobs.clear()
+        await jobs.submit_many([submitted] * TASKS_WAITING)
+    elif shape.workload == "sorted-map":
+        await fill(client.sorted_map("bench-sorted"), shape)
+    elif shape.workload == "sorted-set":
+        await client.sorted_set("bench-ranks").add_all(key_names(shape.keys))
+    elif shape.workload == "kv":
+        settings, value = client.kv("bench-settings"), value_of(shape)
+        await settings.keep_history(HISTORY_SECONDS)
+        for names in batches(shape, _BATCH_BYTES):
+            for at in range(0, len(names), STEPS_MAX):
+                await settings.transact([], [Put(name, value) for name in names[at : at + STEPS_MAX]])
+
+
+def entries(client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE) -> Map:
+    """The map of all entries. It has the default number of partitions, or one for each group if there are
+    more."""
+    if shape.groups <= PARTITIONS_DEFAULT:
+        return client.map(ENTRIES, read=read)
+    partitions = min(PARTITIONS_MAX, shape.groups)
+    return client.map(f"{ENTRIES}-{partitions}", partitions=partitions, read=read)
+
+
+async def fill(target: Map, shape: Shape) -> None:
+    """Puts every entry once."""
+    for names in batches(shape, _BATCH_BYTES):
+        await target.put_many(dict.fromkeys(names, value_of(shape)))
+
+
+def operation(client: Openers, url: str, shape: Shape, caller: int) -> Operation:
+    """What a caller repeats. Raises KeyError for other workloads."""
+    make = {
+        "write": _write, "read": _read, "read-sequential": _read, "mixed": _mixed, "counter": _count,
+        "lock": _lock, "lock-contended": _lock, "queue": _queue, "semaphore": _semaphore,
+        "read-write-lock": _read_write_lock,
+        "latch": _latch, "barrier": _barrier, "id-generator": _id, "group": _message,
+        "counter-map": _count_by_key, "multimap": _multimap,
+        "work-queue": _work,
+        "sorted-map": _append, "sorted-set": _search,
+        "log": _log,
+        "tree": _grow,
+        "kv": _transact, "transaction": _change_three,
+    }
+    if shape.workload == "sessions":
+        return _session(url, shape, caller)
+    return make[shape.workload](client, shape, caller)
+
+
+def _write(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, put, written = random.Random(caller).random, entries(client, shape).put, value_of(shape)
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: put(keys[int(draw() * count)], written)
+
+
+def _read(client: Openers, shape: Shape, caller: int) -> Operation:
+    level = SEQUENTIAL if shape.workload == "read-sequential" else LINEARIZABLE
+    draw, get = random.Random(caller).random, entries(client, shape, level).get
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: get(keys[int(draw() * count)])
+
+
+def _mixed(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw = random.Random(~caller).random
+    write, read = _write(client, shape, caller), _read(client, shape, caller)
+    return lambda: write() if draw() * 10 < WRITES_OF_TEN else read()
+
+
+def _count(client: Openers, shape: Shape, caller: int) -> Operation:
+    return client.counter("bench-count").increment
+
+
+def _count_by_key(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, increment = random.Random(caller).random, client.counter_map("bench-counts").increment
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: increment(keys[int(draw() * count)])
+
+
+def _multimap(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, values = random.Random(caller).random, client.multimap("bench-values")
+    keys, count, value = key_names(shape.keys), shape.keys, [caller, value_of(shape)]
+
+    async def pair() -> None:
+        key = keys[int(draw() * count)]
+        await values.put(key, value)
+        await values.remove(key, value)
+
+    return pair
+
+
+def _lock(client: Openers, shape: Shape, caller: int) -> Operation:
+    lock = client.lock("bench-lock" if shape.workload == "lock-contended" else f"bench-lock-{caller}")
+
+    async def pair() -> None:
+        grant = await lock.acquire()
+        await grant.release()
+
+    return pair
+
+
+def _semaphore(client: Openers, shape: Shape, caller: int) -> Operation:
+    semaphore = client.semaphore("bench-semaphore", permits=PERMITS)
+
+    async def pair() -> None:
+        permit = await semaphore.acquire()
+        await permit.release()
+
+    return pair
+
+
+def _read_write_lock(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, lock = random.Random(caller).random, client.read_write_lock("bench-read-write-lock")
+
+    async def pair() -> None:
+        side = lock.write() if draw() * 10 < WRITES_OF_TEN else lock.read()
+        grant = await side.acquire()
+        await grant.release()
+
+    return pair
+
+
+def _queue(client: Openers, shape: Shape, caller: int) -> Operation:
+    queue, offered = client.queue("bench-queue"), value_of(shape)
+
+    async def pair() -> None:
+        await queue.offer(offered)
+        await queue.take()
+
+    return pair
+
+
+def _work(client: Openers, shape: Shape, caller: int) -> Operation:
+    jobs, submitted = client.work_queue("bench-work"), value_of(shape)
+
+    async def job() -> None:
+        await jobs.submit(submitted)
+        task = await jobs.take()
+        await task.complete()
+
+    return job
+
+
+def _append(client: Openers, shape: Shape, caller: int) -> Operation:
+    jobs, value = client.sorted_map("bench-sorted"), value_of(shape)
+
+    async def pair() -> None:
+        await jobs.append("job-", value)
+        await jobs.pop_first()
+
+    return pair
+
+
+def _search(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, higher = random.Random(caller).random, client.sorted_set("bench-ranks").higher
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: higher(keys[int(draw() * count)])
+
+
+def _latch(client: Openers, shape: Shape, caller: int) -> Operation:
+    latch = client.latch(f"bench-latch-{caller}")
+
+    async def open_it() -> None:
+        await latch.count_down()
+
+    async def turn() -> None:
+        await latch.reset()
+        await together([latch.wait, open_it])
+
+    return turn
+
+
+def _barrier(client: Openers, shape: Shape, caller: int) -> Operation:
+    wait = client.barrier(f"bench-barrier-{caller}", parties=2).wait
+
+    async def meet() -> None:
+        await together([wait, wait])
+
+    return meet
+
+
+def _id(client: Openers, shape: Shape, caller: int) -> Operation:
+    return client.id_generator("bench-ids").next
+
+
+def _message(client: Openers, shape: Shape, caller: int) -> Operation:
+    group, value = client.group("bench-group"), value_of(shape)
+    joined: list[Membership] = []
+
+    async def answer() -> None:
+        message = await joined[0].receive()
+        await joined[0].acknowledge(message)
+
+    async def send() -> None:
+        await group.send(caller, value)
+
+    async def pair() -> None:
+        if not joined:
+            joined.append(await group.join(caller))
+        await together([send, answer])
+
+    return pair
+
+
+def _log(client: Openers, shape: Shape, caller: int) -> Operation:
+    append, appended = client.log("bench-log").append, value_of(shape)
+    return lambda: append(appended)
+
+
+def _grow(client: Openers, shape: Shape, caller: int) -> Operation:
+    tree, value = client.tree("bench-tree"), value_of(shape)
+    path = "".join(f"/{depth}" for depth in range(49)) + f"/{caller}"
+
+    async def pair() -> None:
+        await tree.create(path, value, recursive=True)
+        await tree.remove(path)
+
+    return pair
+
+
+def _transact(client: Openers, shape: Shape, caller: int) -> Operation:
+    draw, transact = random.Random(caller).randrange, client.kv("bench-settings").transact
+    written = value_of(shape)
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: transact(
+        [Check(keys[draw(count)], exists=True)],
+        [Put(keys[draw(count)], written), Put(keys[draw(count)], written)],
+    )
+
+
+def _change_three(client: Openers, shape: Shape, caller: int) -> Operation:
+    shop = Together(client, f"bench-shop-{caller % SHOPS}")
+    put, add, append = shop.map("orders").put, shop.counter("stock").add, shop.log("books").append
+    draw, value = random.Random(caller).random, value_of(shape)
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: shop.transact((put, keys[int(draw() * count)], value), (add, -1), (append, caller))
+
+
+def _session(url: str, shape: Shape, caller: int) -> Operation:
+    draw = random.Random(caller).randrange
+
+    async def once() -> None:
+        async with connect(url) as client:
+            await entries(client, shape).get(key_name(draw(shape.keys)))
+
+    return once

@@ -1,0 +1,151 @@
+"""The report on runs that compare systems, as one HTML page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from html import escape
+from typing import Final
+
+from quorate.bench.harness.pages import document
+from quorate.bench.load.runs.elements import STYLE, origin, plots, swatch, table, text_cell, word_cell
+from quorate.bench.load.runs.medians import FAILED, Spread, headline, times_better
+from quorate.bench.load.runs.merging import Merged
+from quorate.bench.load.runs.panels import panels
+from quorate.bench.load.runs.plots import Panel
+from quorate.bench.load.runs.results import Run, SubjectInfo
+from quorate.bench.load.runs.shapes import describe_loads, shared
+from quorate.bench.load.runs.summary import describe_failure, format_figure, format_ratio
+from quorate.bench.load.runs.workloads import WORKLOADS
+
+DASH: Final = "–"
+
+
+def page(merged: Merged, progress: Callable[[str], None] = lambda workload: None) -> str:
+    """The page. ``progress`` is called after each workload. Raises ValueError for latencies that cannot be
+    decoded."""
+    parts = [_head(merged), _systems(merged), _ratios(merged)]
+    for workload in merged.workloads:
+        parts.append(_workload(merged, workload, panels(merged, workload)))
+        progress(workload)
+    if merged.failed:
+        lines = "".join(f"<li>{escape(describe_failure(one))}</li>" for one in merged.failed)
+        parts.append(f"<h2>Failed measurements</h2><ul>{lines}</ul>")
+    parts += ["<h2>Machine and command</h2>", *map(origin, merged.runs)]
+    return document("Benchmark", STYLE, "\n".join(filter(None, parts)))
+
+
+def _head(merged: Merged) -> str:
+    counts = [len(one.measurements) for one in merged.medians]
+    repeats = (min(counts), max(counts))
+    taken = [one for group in merged.medians for one in group.measurements]
+    tiles = {
+        "systems": f"{len(merged.subjects)}", "missing": f"{len(merged.missing)}",
+        "workloads": f"{len(merged.workloads)}", "repeats": " to ".join(map(str, dict.fromkeys(repeats))),
+        "operations": f"{sum(one.load.operations for one in taken):,}",
+        "failed calls": f"{sum(one.load.errors for one in taken):,}",
+        "failed measurements": f"{len(merged.failed)}",
+    }
+    shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles.items())
+    links = " · ".join(f'<a href="#{escape(one)}">{escape(one)}</a>' for one in merged.workloads)
+    return (
+        "<h1>Benchmark</h1><p>Systems took turns on one machine. Figures are medians of the repeats; "
+        "bands, and the lines on bars, show their range. At a rate, latencies count from when a call was "
+        "due.</p>"
+        f'<div class="tiles">{shown}</div>{_warning(merged.runs)}<nav>{links}</nav>'
+    )
+
+
+def _warning(runs: Sequence[Run]) -> str:
+    if not any(run.machine.differences(runs[0].machine) for run in runs):
+        return ""
+    return '<p><em class="bad">These runs are from different machines, which changes figures, too.</em></p>'
+
+
+def _systems(merged: Merged) -> str:
+    rows = [
+        (f"<th>{_system(merged, one)}</th>", *map(text_cell, (one.title, one.version, one.note)))
+        for one in merged.subjects
+    ]
+    rows += [
+        (word_cell(one.name, "th"), *map(text_cell, (one.title, "missing", one.missing or "")))
+        for one in merged.missing
+    ]
+    head = ["", *(word_cell(one, "th") for one in ("system", "version", "note"))]
+    return "<h2>Systems</h2>" + table(head, rows)
+
+
+def _system(merged: Merged, subject: SubjectInfo) -> str:
+    """The name of a system beside its colour."""
+    return swatch(merged.subjects.index(subject)) + escape(subject.name)
+
+
+def _ratios(merged: Merged) -> str:
+    """How many times better the base is than each other system."""
+    peers = merged.subjects[1:]
+    if not peers or merged.subjects[0].name != merged.base:
+        return ""
+    rows = []
+    for workload in merged.workloads:
+        shapes = merged.shapes(workload)
+        loads = describe_loads(shapes)
+        for shape in shapes:
+            base, name = merged.find(merged.base, shape), headline(shape)
+            ratios = [times_better(name, base, merged.find(peer.name, shape)) for peer in peers]
+            if any(ratio is not None for ratio in ratios):
+                cells = (_times(ratio) for ratio in ratios)
+                rows.append((word_cell(workload, "th"), word_cell(loads[shape]), word_cell(name), *cells))
+    words = [word_cell(one, "th") for one in ("load", "figure")]
+    return (
+        f"<h2>{escape(merged.base)} beside each other system</h2><p>How many times better it is. Below 1 it "
+        "is worse. The notes above say what a system does not do.</p>"
+        + table(["workload", *words, *(_system(merged, one) for one in peers)], rows)
+    )
+
+
+def _times(ratio: float | None) -> str:
+    if ratio is None:
+        return DASH
+    return f'<td class="{"good" if ratio >= 1 else "open"}">{format_ratio(ratio)}</td>'
+
+
+def _workload(merged: Merged, workload: str, shown: Iterator[Panel]) -> str:
+    known = WORKLOADS.get(workload)
+    about = f"One operation: {known.title}. " if known else ""
+    legend = "".join(f"<span>{_system(merged, one)}</span>" for one in merged.of(workload))
+    return (
+        f'<section id="{escape(workload)}"><h2>{escape(workload)}</h2>'
+        f"<p>{escape(about)}All loads: {escape(shared(merged.shapes(workload)))}.</p>"
+        f'<div class="legend">{legend}</div>{plots(shown)}{_details(merged, workload)}</section>'
+    )
+
+
+def _details(merged: Merged, workload: str) -> str:
+    """Every figure with its range."""
+    shapes = merged.shapes(workload)
+    loads = describe_loads(shapes)
+    groups = [
+        found
+        for shape in shapes
+        for one in merged.subjects
+        if (found := merged.find(one.name, shape)) is not None
+    ]
+    names = dict.fromkeys(name for one in groups for name in one.figures)
+    if not any(one.figures[FAILED.name].high for one in groups):
+        del names[FAILED.name]
+    rows = [
+        (
+            word_cell(loads[one.shape], "th"), word_cell(one.subject), f"{len(one.measurements)}",
+            *(_spread(one.figures.get(name)) for name in names),
+        )
+        for one in groups
+    ]
+    head = ["load", word_cell("system", "th"), "repeats", *map(escape, names)]
+    return f"<details><summary>all figures: median and range</summary>{table(head, rows)}</details>"
+
+
+def _spread(spread: Spread | None) -> str:
+    if spread is None:
+        return DASH
+    low, high = format_figure(spread.low), format_figure(spread.high)
+    around = f" <small>{low} … {high}</small>" if low != high else ""
+    return f"{format_figure(spread.median)}{around}"

@@ -1,0 +1,135 @@
+"""What a run measures, and in which order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.runs.subjects import Subject
+from quorate.bench.load.runs.workloads import HOLDING, OPEN_CALLERS, WORKLOADS, Workload, check_clients
+
+START_S: Final = 5.0
+"""To start and stop a cluster, roughly."""
+LOADER_S: Final = 1.0
+"""For a load to start and prepare its data, roughly."""
+CLIENT_S: Final = 0.02
+"""For each further client to connect and register, roughly."""
+MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
+"""What some workloads take in addition."""
+
+
+def shapes(
+    workloads: Sequence[str], *, callers: Sequence[int] | None = None, groups: Sequence[int] = (16,),
+    value_bytes: Sequence[int] | None = None, rate: float | None = None, nodes: int = 3, keys: int = 1000,
+    clients: Sequence[int] | None = None,
+) -> list[Shape]:
+    """All combinations, with ``recovery`` last. With ``clients`` and without ``callers``, each client has
+    one caller. Raises ValueError for an impossible combination, or KeyError for an unknown workload."""
+    found: dict[Shape, None] = {}
+    for name in workloads:
+        kind = WORKLOADS[name]
+        if rate is not None and not kind.at_rate:
+            raise ValueError(f"calls of {name} cannot be begun at a rate")
+        counts = _counts(kind, callers, clients, rate)
+        sizes = (value_bytes or kind.value_bytes or (128,)) if kind.has_values else (128,)
+        for group_count in groups:
+            for size in sizes:
+                for count, client_count in counts:
+                    check_clients(name, count, client_count)
+                    shape = Shape(
+                        workload=kind.load or name, callers=count, groups=group_count, nodes=nodes,
+                        value_bytes=size, keys=keys, rate=rate, clients=client_count,
+                    )
+                    found[shape] = None
+    # A killed node has lost its caches and leads fewer groups, which would change later measurements.
+    return sorted(found, key=lambda shape: shape.workload == "recovery")
+
+
+def _counts(
+    kind: Workload, callers: Sequence[int] | None, clients: Sequence[int] | None, rate: float | None
+) -> list[tuple[int, int]]:
+    """The numbers of callers and of clients in each load of a workload."""
+    if kind.holds:
+        return [(count, count) for count in clients or callers or kind.callers]
+    counts = kind.callers if kind.fixed_callers else callers
+    if counts is None:
+        if clients is not None:
+            return [(count, count) for count in clients]
+        counts = kind.callers if rate is None else (OPEN_CALLERS,)
+    return [(count, client_count) for count in counts for client_count in clients or (1,)]
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One measurement."""
+
+    subject: Subject
+    shape: Shape
+    repeat: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterPlan:
+    """Measurements on one new cluster."""
+
+    server: Subject
+    """The subject that starts the cluster."""
+    nodes: int
+    groups: int
+    steps: tuple[Step, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """One run.
+
+    Only one cluster runs at a time, since even an idle one takes processor time. Servers take turns, forwards
+    and then backwards, so that slow changes of the computer affect all of them alike.
+    """
+
+    subjects: Sequence[Subject] = ()
+    shapes: Sequence[Shape] = ()
+    repeats: int
+    seconds: float
+    warm_up: float
+
+    def batches(self) -> Iterator[ClusterPlan]:
+        """All batches in order."""
+        servers: dict[str, list[Subject]] = {}
+        for subject in self.subjects:
+            servers.setdefault(subject.server, []).append(subject)
+        for repeat in range(self.repeats):
+            for nodes, groups in dict.fromkeys((shape.nodes, shape.groups) for shape in self.shapes):
+                order = list(servers.values())
+                for subjects in order if repeat % 2 == 0 else reversed(order):
+                    steps = tuple(self._steps(subjects, nodes, groups, repeat))
+                    together = tuple(step for step in steps if step.shape.workload not in HOLDING)
+                    # Holders get a new cluster: the memory that earlier loads left would hide theirs.
+                    alone = [(step,) for step in steps if step.shape.workload in HOLDING]
+                    for some in filter(None, (together, *alone)):
+                        yield ClusterPlan(subjects[0], nodes, groups, some)
+
+    def _steps(self, subjects: Sequence[Subject], nodes: int, groups: int, repeat: int) -> Iterator[Step]:
+        for shape in self.shapes:
+            if (shape.nodes, shape.groups) != (nodes, groups):
+                continue
+            for subject in subjects if repeat % 2 == 0 else reversed(subjects):
+                if shape.workload in subject.workloads and (shape.clients == 1 or subject.spreads):
+                    yield Step(subject, shape, repeat)
+
+    @property
+    def count(self) -> int:
+        """The number of measurements."""
+        return sum(len(batch.steps) for batch in self.batches())
+
+    def expected_s(self, step: Step) -> float:
+        """An estimate for one measurement, without the start of the cluster."""
+        more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * (step.shape.clients - 1)
+        return self.seconds + self.warm_up + LOADER_S + more_s
+
+    @property
+    def total_s(self) -> float:
+        """An estimate for the whole run."""
+        return sum(START_S + sum(map(self.expected_s, batch.steps)) for batch in self.batches())

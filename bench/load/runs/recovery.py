@@ -1,0 +1,144 @@
+"""One writer, while the leading server is killed and restarted. It runs on trio and on asyncio."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from array import array
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import count, pairwise
+from typing import Final
+
+import anyio
+
+from quorate.bench.load.runs.loops import Failures
+from quorate.bench.load.runs.recording import LoadFailed, Seen
+from quorate.bench.load.runs.results import Load
+from quorate.bench.load.runs.sampling import age_s, command_line, processes_of
+
+RESTART_SECONDS: Final = 60.0
+"""For the harness to start the killed server again."""
+SERVE_SECONDS: Final = 120.0
+"""For the new process to serve."""
+CALM_SECONDS: Final = 1.0
+"""Writes before the kill, and after the server is back."""
+_LOOK_SECONDS: Final = 0.01
+
+
+@dataclass(frozen=True, slots=True)
+class System:
+    """What the measurement needs of a system. Servers are numbered in the order of their processes."""
+
+    put: Callable[[int], Awaitable[object]]
+    """Writes the key with this number."""
+    leader: Callable[[], Awaitable[int]]
+    """Finds the server that leads what is written. Raises LoadFailed."""
+    serves: Callable[[int], Awaitable[bool]]
+    """Whether a server serves."""
+    failures: Failures
+
+
+class Writer:
+    """Puts one key after another."""
+
+    def __init__(self, system: System, keys: int) -> None:
+        self._system: Final = system
+        self._keys: Final = keys
+        self._acknowledged: Final = array("d")
+        self._is_stopping = False
+        self.seen: Final = Seen()
+
+    async def run_during(self, other: Callable[[], Awaitable[None]]) -> None:
+        """Writes while ``other`` runs, and until one more write is acknowledged, if that is soon."""
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(self._run)
+            await other()
+            self._is_stopping = True
+            tasks.cancel_scope.deadline = anyio.current_time() + SERVE_SECONDS
+
+    async def _run(self) -> None:
+        for number in count():
+            began = time.perf_counter()
+            try:
+                await self._system.put(number % self._keys)
+            except self._system.failures as error:
+                self.seen.fail(error)
+                await anyio.sleep(_LOOK_SECONDS)
+                continue
+            self._acknowledged.append(time.perf_counter())
+            self.seen.latencies.record(self._acknowledged[-1] - began)
+            if self._is_stopping:
+                return
+
+    def longest_gap(self, since: float) -> float:
+        """The longest time without an acknowledged write, of those that ended after ``since``. Raises
+        LoadFailed if no write was acknowledged since."""
+        gaps = [after - before for before, after in pairwise(self._acknowledged) if after > since]
+        if not gaps:
+            raise LoadFailed(f"writes are no longer acknowledged; the last error: {self.seen.last_error!r}")
+        return max(gaps)
+
+
+async def measure(
+    system: System, pids: Sequence[int], keys: int, warm_up: float, seconds: float,
+    begun: Callable[[], None],
+) -> Load:
+    """The writes, with ``gap_s`` and ``serving_s``. Raises LoadFailed if the server does not come back."""
+    await Writer(system, keys).run_during(partial(anyio.sleep, warm_up))
+    begun()
+    cpu, began = time.process_time(), time.perf_counter()
+    killed = serving_s = 0.0
+
+    async def kill() -> None:
+        nonlocal killed, serving_s
+        await anyio.sleep(CALM_SECONDS)
+        leader = await system.leader()
+        killed = time.perf_counter()
+        serving_s = await kill_and_wait(pids[leader], lambda: system.serves(leader))
+        await anyio.sleep(max(began + seconds - time.perf_counter(), CALM_SECONDS))
+
+    writer = Writer(system, keys)
+    await writer.run_during(kill)
+    writer.seen.seconds, writer.seen.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
+    load = writer.seen.load()
+    load.extra.update(gap_s=writer.longest_gap(killed), serving_s=serving_s)
+    return load
+
+
+async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> float:
+    """Kills a server. Returns the seconds from the start of the process that replaces it until that serves.
+    Raises LoadFailed if it is not started, or does not serve, in time."""
+    command = command_line(pid)
+    os.kill(pid, signal.SIGKILL)
+    return await wait_for_successor(command, pid, serves)
+
+
+async def wait_for_successor(
+    command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _LOOK_SECONDS
+) -> float:
+    """Waits for the process with the same ``command`` that replaces ``pid``. Returns the seconds from its
+    start until it serves. Raises LoadFailed if it is not started, or does not serve, in time."""
+    restarted = await _restarted(command, pid, poll_seconds)
+    with anyio.move_on_after(SERVE_SECONDS):
+        while True:
+            if await serves():
+                return time.perf_counter() - restarted
+            await anyio.sleep(poll_seconds)
+    raise LoadFailed(f"the server does not serve {SERVE_SECONDS:g} s after its start")
+
+
+async def _restarted(command: bytes, pid: int, poll_seconds: float) -> float:
+    """Waits for the process that replaces a killed one. Returns when it started."""
+    with anyio.move_on_after(RESTART_SECONDS):
+        while True:
+            for other in processes_of(command):
+                try:
+                    if other != pid:
+                        return time.perf_counter() - age_s(other)
+                except FileNotFoundError:
+                    continue  # It has ended since it was listed.
+            await anyio.sleep(poll_seconds)
+    raise LoadFailed(f"the server was not started again within {RESTART_SECONDS:g} s")

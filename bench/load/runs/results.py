@@ -1,0 +1,197 @@
+"""The results of ``quorate bench run``, and the JSON files that keep them: one :class:`Run` each."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec import structs
+
+VERSION: Final = 1
+"""Of the file format. Other versions are refused."""
+
+Duration = Annotated[float, msgspec.Meta(ge=0)]
+
+
+class Shape(msgspec.Struct, frozen=True, kw_only=True):
+    """The parameters of a load. Measurements with equal shapes can be compared."""
+
+    workload: str
+    """A name in ``quorate.bench.load.runs.workloads.WORKLOADS``."""
+    callers: int
+    """Calls under way at once; at a rate, the most."""
+    clients: int = 1
+    """The callers are spread over this many clients, each with its own connections and session."""
+    groups: int = 16
+    """Data groups, for systems that have them."""
+    nodes: int = 3
+    value_bytes: int = 128
+    keys: int = 1000
+    rate: float | None = None
+    """Calls due a second; None for a closed loop, in which each caller calls again when it is answered. At
+    a rate, latencies count from when the call was due."""
+
+
+class Load(msgspec.Struct, frozen=True, kw_only=True):
+    """What the process that makes a load prints."""
+
+    operations: Annotated[int, msgspec.Meta(ge=0)]
+    seconds: Annotated[float, msgspec.Meta(gt=0)]
+    errors: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """Failed calls. They are not operations."""
+    latencies: str | None = None
+    """An encoded HdrHistogram of microseconds; None if the load generator has only percentiles."""
+    p50_ms: Duration
+    p90_ms: Duration
+    p99_ms: Duration
+    p999_ms: float | None = None
+    longest_ms: Duration
+    cpu_seconds: float | None = None
+    """Processor time of the process during the measurement."""
+    peak_mb: float | None = None
+    """The largest resident memory of the process."""
+    extra: dict[str, float] = {}
+    """Additional figures, named with their unit: ``gap_s``. ``given_up_calls`` were due but never begun."""
+
+
+class Cost(msgspec.Struct, frozen=True, kw_only=True):
+    """What all servers together spent during a measurement."""
+
+    cpu_seconds: float
+    resident_mb: list[float]
+    """Of each node, at the end."""
+    written_bytes: int | None = None
+    """To files, as the kernel counts it."""
+    syncs: int | None = None
+    """Of the servers' logs; None if the servers do not count them."""
+
+
+class Measurement(msgspec.Struct, frozen=True, kw_only=True):
+    """One load on one system."""
+
+    subject: str
+    """A name in ``quorate.bench.load.runs.registry.SUBJECTS``."""
+    shape: Shape
+    repeat: int
+    """Counted from 0."""
+    load: Load
+    cost: Cost | None = None
+
+    @property
+    def rate(self) -> float:
+        """Operations a second."""
+        return self.load.operations / self.load.seconds
+
+
+class SubjectInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """A system that was measured or is missing."""
+
+    name: str
+    title: str
+    version: str = ""
+    note: str = ""
+    """What readers of a comparison must know."""
+    missing: str | None = None
+    """Why it was not measured, and what to install."""
+
+
+class Failed(msgspec.Struct, frozen=True, kw_only=True):
+    """A measurement that failed."""
+
+    subject: str
+    shape: Shape
+    repeat: int
+    reason: str
+
+
+class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """The computer that a measurement ran on. Files of results call it ``machine``."""
+
+    cpu: str
+    cores: int
+    memory_gb: float
+    system: str
+    python: str
+    disk: str
+    """File system and device, and after a comma the time of a sync."""
+
+    def differences(self, other: MachineInfo) -> list[tuple[str, Any, Any]]:
+        """Fields in which two computers differ, with both values. The time of a sync does not count."""
+        mine, others = (structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other))
+        pairs = ((name, getattr(mine, name), getattr(others, name)) for name in self.__struct_fields__)
+        return [pair for pair in pairs if pair[1] != pair[2]]
+
+
+class Run(msgspec.Struct, frozen=True, kw_only=True):
+    """One call of ``quorate bench run``."""
+
+    format: str = "quorate-bench"
+    version: int = VERSION
+    began: str
+    """In UTC, ISO 8601."""
+    command: str
+    """Repeats the run."""
+    machine: MachineInfo
+    subjects: list[SubjectInfo]
+    measurements: list[Measurement]
+    failed: list[Failed] = []
+
+
+def write(run: Run, path: Path) -> None:
+    """Writes a run. Raises OSError."""
+    keep_json(path, run)
+
+
+def keep_json(path: Path, value: Any) -> None:
+    """Writes a value as indented JSON. Raises OSError."""
+    keep(path, msgspec.json.format(msgspec.json.encode(value), indent=1) + b"\n")
+
+
+def keep(path: Path, data: bytes) -> None:
+    """Replaces a file at once, so that it is never half written, and follows links. Writes to devices
+    directly. Raises OSError with ``path``."""
+    target = path.resolve()
+    try:
+        if target.exists() and not (target.is_file() and os.access(target.parent, os.W_OK)):
+            target.write_bytes(data)
+        else:
+            _replace(target, data)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from error
+
+
+def try_to_write(file: Path) -> None:
+    """Raises OSError if a file cannot be written. Changes and creates nothing."""
+    is_there = file.exists()
+    with file.open("ab"):
+        pass
+    if not is_there:
+        file.resolve().unlink()  # The file may have been created behind a link.
+
+
+def _replace(file: Path, data: bytes) -> None:
+    beside = file.with_name(file.name + ".new")
+    try:
+        beside.write_bytes(data)
+        beside.replace(file)
+    finally:
+        beside.unlink(missing_ok=True)
+
+
+def read(path: Path) -> Run:
+    """Reads a run. Raises ValueError with what is wrong, or OSError."""
+    data = path.read_bytes()
+    try:
+        head = msgspec.json.decode(data)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"{path} is not a result of quorate bench run: {error}") from error
+    try:
+        if not isinstance(head, dict) or head.get("format") != "quorate-bench":
+            raise ValueError(f"{path} is not a result of quorate bench run")
+        if head.get("version") != VERSION:
+            raise ValueError(f"{path} has version {head.get('version')!r}; this program reads {VERSION}")
+        return msgspec.json.decode(data, type=Run)
+    except msgspec.DecodeError as error:
+        raise ValueError(f"{path}: {error}") from error

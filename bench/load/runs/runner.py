@@ -1,0 +1,287 @@
+"""Runs a plan: starts, loads and stops clusters, and keeps every result at once."""
+
+from __future__ import annotations
+
+import os
+import select
+import subprocess
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Final, Protocol
+
+import msgspec
+
+from quorate.bench.load.runs.plan import START_S, ClusterPlan, Plan, Step
+from quorate.bench.load.runs.recording import BEGUN, ENDED
+from quorate.bench.load.runs.results import Cost, Failed, Load, Measurement, Run, Shape, SubjectInfo, write
+from quorate.bench.load.runs.sampling import Meter, spent
+from quorate.bench.load.runs.scratch import a_directory, environment
+from quorate.bench.load.runs.subjects import Cluster, CountsSyncs, HasDatabase, Subject
+from quorate.bench.load.runs.workloads import WORKLOADS
+
+OVERTIME_SECONDS: Final = 180.0
+"""A load that takes so much longer than expected is ended."""
+_LOOK_SECONDS: Final = 1.0
+"""How often to check that all servers still run. A client would wait for them."""
+_RECEIVE_BYTES: Final = 1 << 16
+_REASON_CHARACTERS: Final = 300
+_WORDS_CHARACTERS: Final = 200
+
+
+class Follower(Protocol):
+    """Shows the progress of a run."""
+
+    def begins(self, what: str, left_s: float) -> None:
+        """A step begins. ``left_s``: an estimate for the rest of the run."""
+
+    def ended(self, result: Measurement | Failed) -> None:
+        """A measurement ended or failed."""
+
+
+class StepFailed(Exception):
+    """A measurement failed, and the text says why."""
+
+
+class ServerEnded(StepFailed):
+    """A server ended while it was loaded."""
+
+    def __init__(self) -> None:
+        super().__init__("a server ended by itself")
+
+
+class Observer(Protocol):
+    """Observes processes while a load runs."""
+
+    def begin(self, loader: int) -> None:
+        """Called with the load's process when it starts, and again when its warm-up is over."""
+
+    def end(self) -> None:
+        """Called when the measurement may be over. The last call counts."""
+
+
+class Costs:
+    """Measures what a cluster spends."""
+
+    def __init__(self, cluster: Cluster, *, counts_syncs: bool = True) -> None:
+        self._cluster: Final = cluster
+        self._counts_syncs: Final = counts_syncs
+        self._meter = _meter(cluster, counts_syncs)
+        self.found: Cost | None = None
+
+    def begin(self, loader: int) -> None:
+        """Counts from here on."""
+        self._meter = _meter(self._cluster, self._counts_syncs)
+
+    def end(self) -> None:
+        """Counts until here."""
+        self.found = self._meter.read(self._cluster.pids)
+
+
+@dataclass(slots=True)
+class TimeLeft:
+    """Estimates the time left: the expected time, corrected by how long everything took so far."""
+
+    total_s: float
+    expected_s: float = 0.0
+    """Expected time of the measurements that are done."""
+    began: float = 0.0
+
+    def left_s(self) -> float:
+        """The estimate."""
+        taken = time.monotonic() - self.began
+        factor = taken / self.expected_s if self.expected_s > START_S else 1.0
+        return max(self.total_s - self.expected_s, 0.0) * factor
+
+
+class Runner:
+    """One run of a plan."""
+
+    def __init__(self, plan: Plan, run: Run, path: Path, data: Path | None, follower: Follower) -> None:
+        """``run``: receives the results, and is written to ``path``. ``data``: for the clusters'
+        directories; by default where temporary files are."""
+        self._plan: Final = plan
+        self._path: Final = path
+        self._data: Final = data
+        self._follower: Final = follower
+        self._clock: Final = TimeLeft(plan.total_s)
+        self._broken: Final[dict[tuple[str, int, int], str]] = {}
+        """Clusters that could not be started, with the reason."""
+        self.run: Final = run
+
+    def execute(self) -> None:
+        """Makes all measurements. A failure is recorded, and the rest goes on. Raises OSError if results
+        or data cannot be written."""
+        self._clock.began = time.monotonic()
+        for batch in self._plan.batches():
+            self._batch(batch)
+
+    def _batch(self, batch: ClusterPlan) -> None:
+        key = (batch.server.server, batch.nodes, batch.groups)
+        left = deque(batch.steps)
+        while left and key not in self._broken:
+            self._follower.begins(f"{batch.server.server} starts", self._clock.left_s())
+            with a_directory(self._data) as directory:
+                try:
+                    cluster = batch.server.start(directory, batch.nodes, batch.groups)
+                except (RuntimeError, OSError) as error:
+                    self._broken[key] = f"it did not start: {error}"
+                else:
+                    try:
+                        self._use(cluster, left)
+                    except RuntimeError as error:
+                        self._broken[key] = str(error)
+        self._clock.expected_s += START_S
+        for step in left:
+            self._keep(step, _failed(step, step.shape, self._broken[key]))
+
+    def _use(self, cluster: Cluster, left: deque[Step]) -> None:
+        """Makes measurements until one fails, which may leave the cluster in a bad state."""
+        try:
+            while left:
+                step = left.popleft()
+                result = self._measure(step, cluster)
+                self._keep(step, result)
+                if isinstance(result, Failed):
+                    return
+        finally:
+            cluster.stop()
+
+    def _keep(self, step: Step, result: Measurement | Failed) -> None:
+        self._clock.expected_s += self._plan.expected_s(step)
+        if isinstance(result, Failed):
+            self.run.failed.append(result)
+        else:
+            self.run.measurements.append(result)
+        write(self.run, self._path)
+        self._follower.ended(result)
+
+    def _measure(self, step: Step, cluster: Cluster) -> Measurement | Failed:
+        self._follower.begins(describe(step), self._clock.left_s())
+        # Some systems have one node whatever was asked for.
+        nodes = 1 if isinstance(cluster, HasDatabase) else len(cluster.pids) or 1
+        shape = msgspec.structs.replace(step.shape, nodes=nodes)
+        plan = self._plan
+        try:
+            command = step.subject.load(cluster, shape, plan.seconds, plan.warm_up)
+            limit_s = plan.expected_s(step) + OVERTIME_SECONDS
+            kind = WORKLOADS[shape.workload]
+            # Asking for the syncs would be a noticeable part of what idle servers spend.
+            costs, ends_servers = Costs(cluster, counts_syncs=not kind.holds), kind.ends_servers
+            load = run_load(command, limit_s, costs, [] if ends_servers else cluster.pids)
+            cost = costs.found
+            if cost is None and cluster.pids and not ends_servers:
+                raise ServerEnded
+        except (ProcessLookupError, ServerEnded):
+            last = " ".join(cluster.last_words().split())[-_WORDS_CHARACTERS:]
+            return _failed(step, shape, f"{ServerEnded()}; the last output: {last}")
+        except (StepFailed, RuntimeError, OSError) as error:
+            return _failed(step, shape, str(error))
+        return Measurement(subject=step.subject.name, shape=shape, repeat=step.repeat, load=load, cost=cost)
+
+
+def describe(step: Step) -> str:
+    """Describes a measurement."""
+    shape = step.shape
+    parts = [f"{step.subject.name}: {shape.workload}, {shape.callers} callers"]
+    if shape.clients > 1:
+        parts.append(f"{shape.clients} clients")
+    if shape.rate is not None:
+        parts.append(f"{shape.rate:g} a second")
+    parts.append(f"{shape.value_bytes} bytes, {shape.groups} groups, repeat {step.repeat + 1}")
+    return ", ".join(parts)
+
+
+def info(subject: Subject) -> SubjectInfo:
+    """A system's name, version and notes."""
+    missing = subject.missing()
+    version = "" if missing else subject.version()
+    return SubjectInfo(
+        name=subject.name, title=subject.title, version=version, note=subject.note, missing=missing
+    )
+
+
+def _failed(step: Step, shape: Shape, reason: str) -> Failed:
+    words = " ".join(reason.split())
+    return Failed(
+        subject=step.subject.name, shape=shape, repeat=step.repeat, reason=words[:_REASON_CHARACTERS]
+    )
+
+
+# --- One load -----------------------------------------------------------------------------------------
+
+
+def run_load(command: list[str], limit_s: float, observer: Observer, servers: Sequence[int]) -> Load:
+    """Runs the process of a load to its end. Raises ServerEnded if one of ``servers`` ends, StepFailed if
+    the load fails, and what the observer raises."""
+    with TemporaryFile() as errors:
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=environment(),
+            process_group=0,
+        )
+        try:
+            observer.begin(process.pid)
+            last, has_ended = b"", False
+            for line in _lines(process, limit_s, servers):
+                if line.strip() == BEGUN.encode():
+                    observer.begin(process.pid)
+                elif line.strip():
+                    last = line
+                    if not has_ended:
+                        observer.end()
+                    has_ended = has_ended or line.strip() == ENDED.encode()
+            code = process.wait()
+        finally:
+            if process.poll() is None:
+                process.kill()
+                process.wait()
+        if code != 0:
+            raise StepFailed(last_words(errors) or f"the load ended with code {code}")
+    try:
+        return msgspec.json.decode(last, type=Load)
+    except msgspec.DecodeError:
+        raise StepFailed("the load printed no result") from None
+
+
+def _lines(process: subprocess.Popen[bytes], limit_s: float, servers: Sequence[int]) -> Iterator[bytes]:
+    """The lines that a process prints, as they come. Raises StepFailed after ``limit_s``, or ServerEnded."""
+    if process.stdout is None:
+        return
+    deadline, rest = time.monotonic() + limit_s, b""
+    with process.stdout as stdout:
+        while True:
+            left = deadline - time.monotonic()
+            if left <= 0:
+                raise StepFailed(f"the load did not end within {limit_s:.0f} s")
+            if not select.select([stdout], [], [], min(left, _LOOK_SECONDS))[0]:
+                _check(servers)
+                continue
+            data = os.read(stdout.fileno(), _RECEIVE_BYTES)
+            *lines, rest = (rest + data).split(b"\n")
+            yield from lines
+            if not data:
+                yield rest
+                return
+
+
+def _check(servers: Sequence[int]) -> None:
+    try:
+        for pid in servers:
+            spent(pid)
+    except ProcessLookupError:
+        raise ServerEnded from None
+
+
+def _meter(cluster: Cluster, counts_syncs: bool) -> Meter:
+    syncs = cluster.syncs if counts_syncs and isinstance(cluster, CountsSyncs) else None
+    return Meter(cluster.pids, syncs, cluster.database_pid if isinstance(cluster, HasDatabase) else None)
+
+
+def last_words(errors: IO[bytes]) -> str:
+    """The last line that a process wrote to a file."""
+    errors.seek(0)
+    lines = errors.read().decode(errors="replace").strip().splitlines()
+    return lines[-1] if lines else ""

@@ -1,0 +1,187 @@
+"""What processes spend, as the Linux kernel counts it in ``/proc``."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from quorate.bench.load.runs.results import Cost
+
+_PROC: Final = Path("/proc")
+_TICKS: Final = os.sysconf("SC_CLK_TCK")
+_STATE, _PARENT, _USER, _SYSTEM, _ENDED_USER, _ENDED_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
+"""Fields of ``stat`` after the name of the program."""
+
+
+@dataclass(frozen=True, slots=True)
+class Spent:
+    """By a process since it started."""
+
+    cpu_seconds: float
+    written_bytes: int | None
+    """Written to files; None if the kernel does not tell."""
+
+
+def spent(pid: int) -> Spent:
+    """What a process spent so far. Raises ProcessLookupError if it has ended."""
+    try:
+        fields = _stat(_PROC / str(pid))
+        written = _written_bytes(pid)
+    except FileNotFoundError:
+        fields, written = ["X"], None
+    if fields[_STATE] in "ZX":
+        raise ProcessLookupError(f"there is no process {pid}")
+    return Spent((int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS, written)
+
+
+def spent_with_children(pid: int) -> Spent:
+    """What a process and its children spent so far, also children that have ended. Raises
+    ProcessLookupError."""
+    while True:
+        children = _children(pid)
+        own = spent(pid)
+        try:
+            fields = _stat(_PROC / str(pid))
+            living = [Spent(_exact_cpu_seconds(child), _written_bytes(child)) for child in children]
+        except OSError:
+            if _children(pid) == children:
+                raise
+            continue
+        if _children(pid) == children:  # Otherwise a child that has just ended may count twice.
+            break
+    ended = (int(fields[_ENDED_USER]) + int(fields[_ENDED_SYSTEM])) / _TICKS
+    written = [one.written_bytes for one in living if one.written_bytes is not None]
+    return Spent(
+        own.cpu_seconds + ended + sum(one.cpu_seconds for one in living),
+        None if own.written_bytes is None else own.written_bytes + sum(written),
+    )
+
+
+def _children(pid: int) -> set[int]:
+    found = set()
+    for entry in _PROC.iterdir():
+        try:
+            if entry.name.isdigit() and int(_stat(entry)[_PARENT]) == pid:
+                found.add(int(entry.name))
+        except OSError:
+            continue  # The process has ended, or belongs to another user.
+    return found
+
+
+def _exact_cpu_seconds(pid: int) -> float:
+    """Reads the clock of ``clock_getcpuclockid``. The ticks in ``stat`` are rounded down, which adds up over
+    many processes. Raises OSError."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+class ThreadTimes(NamedTuple):
+    """Processor time of one thread, in seconds."""
+
+    name: str
+    user: float
+    system: float
+
+
+def threads(pid: int) -> dict[int, ThreadTimes]:
+    """What each thread of a process spent so far. The first thread has the number of the process. Raises
+    ProcessLookupError."""
+    found = {}
+    try:
+        for entry in (_PROC / str(pid) / "task").iterdir():
+            try:
+                fields, name = _stat(entry), (entry / "comm").read_text().strip()
+            except (FileNotFoundError, ProcessLookupError):
+                continue  # The thread has ended.
+            user, system = int(fields[_USER]) / _TICKS, int(fields[_SYSTEM]) / _TICKS
+            found[int(entry.name)] = ThreadTimes(name, user, system)
+    except FileNotFoundError:
+        raise ProcessLookupError(f"there is no process {pid}") from None
+    return found
+
+
+def resident_mb(pid: int) -> float:
+    """Resident memory of a process. Raises ProcessLookupError."""
+    try:
+        pages = int((_PROC / str(pid) / "statm").read_text().split()[1])
+    except FileNotFoundError:
+        raise ProcessLookupError(f"there is no process {pid}") from None
+    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
+
+
+def age_s(pid: int) -> float:
+    """Seconds since a process started. Raises FileNotFoundError if there is none."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - int(_stat(_PROC / str(pid))[_STARTED]) / _TICKS
+
+
+def command_line(pid: int) -> bytes:
+    """The command line of a process. Raises OSError."""
+    return (_PROC / str(pid) / "cmdline").read_bytes()
+
+
+def processes_of(command: bytes) -> list[int]:
+    """All processes with a command line."""
+    found = []
+    for entry in _PROC.iterdir():
+        if not entry.name.isdigit():
+            continue
+        try:
+            if command_line(int(entry.name)) == command:
+                found.append(int(entry.name))
+        except OSError:
+            continue  # The process has ended, or belongs to another user.
+    return found
+
+
+def _stat(process: Path) -> list[str]:
+    """The state and times of a process or a thread."""
+    return (process / "stat").read_text().rpartition(")")[2].split()
+
+
+def _written_bytes(pid: int) -> int | None:
+    try:
+        lines = (_PROC / str(pid) / "io").read_text().splitlines()
+    except PermissionError:
+        return None
+    return next((int(line.split()[1]) for line in lines if line.startswith("write_bytes:")), None)
+
+
+class Meter:
+    """Measures what processes spend from now on."""
+
+    def __init__(
+        self, pids: Sequence[int], syncs: Callable[[], int] | None = None, parent: int | None = None
+    ) -> None:
+        """``syncs`` returns the servers' count, if they have one. ``parent``: the one of ``pids`` whose
+        children count, too. Their memory is left out, since they share most of it. Raises
+        ProcessLookupError."""
+        self._parent: Final = parent
+        self._count: Final = syncs
+        # CPU time first: busy servers are slow to report their syncs, and the load does not wait for that.
+        self._first: Final = {pid: self._spent(pid) for pid in pids}
+        self._syncs: Final = 0 if syncs is None else syncs()
+
+    def _spent(self, pid: int) -> Spent:
+        return spent_with_children(pid) if pid == self._parent else spent(pid)
+
+    def read(self, pids: Sequence[int]) -> Cost | None:
+        """What the processes spent; None if there are none, or if one was replaced. Raises
+        ProcessLookupError."""
+        if not pids or set(pids) != self._first.keys():
+            return None
+        last = {pid: self._spent(pid) for pid in pids}
+        written: int | None = 0
+        for pid, now in last.items():
+            before = self._first[pid].written_bytes
+            if written is None or now.written_bytes is None or before is None:
+                written = None
+            else:
+                written += now.written_bytes - before
+        return Cost(
+            cpu_seconds=sum(now.cpu_seconds - self._first[pid].cpu_seconds for pid, now in last.items()),
+            resident_mb=[round(resident_mb(pid), 1) for pid in pids if pid != self._parent],
+            written_bytes=written, syncs=None if self._count is None else self._count() - self._syncs,
+        )

@@ -1,0 +1,222 @@
+"""Loads on Quorate that are more than repeated calls: elections, many watchers, and a node that is killed."""
+
+from __future__ import annotations
+
+import struct
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+from urllib.request import urlopen
+
+import anyio
+import trio
+
+from quorate.bench.load.runs import fanout, recovery
+from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace, Seen
+from quorate.bench.load.runs.results import Load
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.types.election.handle import Election
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import Client, connect
+from quorate.router.slots import slot_of_name
+from quorate.router.tls.certificates import Tls
+from quorate.router.wire.connection import Connection, Role, encode_hello
+from quorate.router.wire.frames import FrameKind
+from quorate.router.wire.watchframes import FROM_NOW, PART_OVERHEAD_BYTES, WatchRequest, encode_watch
+
+Begun = Callable[[], None]
+"""Called when the warm-up is over."""
+FANOUT: Final = "bench-fanout"
+RECOVERY: Final = "bench-recovery"
+ELECTION: Final = "bench-election"
+_CREDIT_BYTES: Final = 1 << 40
+_REST: Final = struct.Struct(">I")
+_RECEIVE_BYTES: Final = 1 << 18
+_LOOK_SECONDS: Final = 0.01
+_PROBE_SECONDS: Final = 1.0
+
+
+# --- Elections ----------------------------------------------------------------------------------------
+
+
+async def hand_over(arguments: LoaderArguments, begun: Begun) -> Load:
+    """Leadership passes to and fro between two clients. A latency is the time from where the leader begins to
+    resign until the other one leads."""
+    async with connect(arguments.target) as one, connect(arguments.target) as other:
+        elections = [client.election(ELECTION) for client in (one, other)]
+        await HandOvers(arguments.warm_up).run(elections)
+        begun()
+        return (await HandOvers(arguments.seconds).run(elections)).load()
+
+
+class HandOvers:
+    """One measurement."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seen: Final = Seen()
+        self._seconds: Final = seconds
+        self._resigned: float | None = None
+        """When the last leader began to resign; None if there was no other candidate."""
+
+    async def run(self, elections: Sequence[Election]) -> Seen:
+        """Lets each client campaign again and again."""
+        seen, cpu, began = self._seen, time.process_time(), time.perf_counter()
+        pace = Pace(None, began, self._seconds)
+        async with trio.open_nursery() as nursery:
+            for number, election in enumerate(elections):
+                nursery.start_soon(self._campaign, election, number, pace)
+        seen.seconds, seen.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
+        return seen
+
+    async def _campaign(self, election: Election, number: int, pace: Pace) -> None:
+        while pace.next(time.perf_counter()) is not None:
+            async with election.campaign(number):
+                if self._resigned is not None:
+                    self._seen.latencies.record(time.perf_counter() - self._resigned)
+                    self._resigned = None
+                while time.perf_counter() < pace.end:
+                    if (await election.leadership()).candidates:
+                        self._resigned = time.perf_counter()
+                        break
+
+
+# --- Watchers -----------------------------------------------------------------------------------------
+
+
+async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fanout.WATCHERS) -> Load:
+    """Callers write to a map that many connections watch, spread over the nodes. Raises QuorateError,
+    OSError or LoadFailed."""
+    addresses, board = parse_url(arguments.target).addresses, fanout.Board(watchers)
+    shape = arguments.shape
+    async with connect(arguments.target) as client, trio.open_nursery() as nursery:
+        request = await _watch_request(client)
+        if arguments.health:  # A standby takes no watchers.
+            addresses = tuple([address for address in addresses if await serves(address)]) or addresses
+        with anyio.fail_after(fanout.SETTLE_SECONDS):
+            for number in board.watchers:
+                receive = partial(board.receive, number)
+                await nursery.start(_watch, addresses[number % len(addresses)], request, receive)
+        entries, value = client.map(FANOUT, pinned=True), b"x" * shape.value_bytes
+        load = await fanout.measure(
+            board, lambda caller: entries.put(caller, value), shape.callers, arguments.warm_up,
+            arguments.seconds, begun,
+        )
+        nursery.cancel_scope.cancel()
+    return load
+
+
+async def _watch_request(client: Client) -> WatchRequest:
+    """Asks for all changes from now on."""
+    await client.map(FANOUT, pinned=True).put("made", True)
+    [created] = [one.created async for one in client.primitives(FANOUT) if one.name == FANOUT]
+    shard_map = await client.shard_map()
+    slot = slot_of_name(shard_map.salt, "", FANOUT)
+    primitive = PrimitiveId(slot, Revision(created))
+    return WatchRequest(
+        1, shard_map.group(slot), slot, shard_map.epoch(slot), *primitive, 0, Map.TYPE, FROM_NOW, 0, b"",
+        _CREDIT_BYTES,
+    )
+
+
+async def _watch(
+    address: str, request: WatchRequest, receive: Callable[[int], None], *,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """A connection with one watch, which only counts events: a real client would cost more than the nodes
+    that are measured. Runs until it is cancelled. Raises QuorateError or OSError if the connection ends."""
+    host, _, port = address.rpartition(":")
+    async with await trio.open_tcp_stream(host.strip("[]"), int(port)) as stream:
+        protocol = Connection(Role.CLIENT)
+        await stream.send_all(protocol.sending(encode_hello("quorate.bench.fanout")))
+        while data := await stream.receive_some(_RECEIVE_BYTES):
+            for kind, payload in protocol.receive(data):
+                if kind == FrameKind.EVENTS:
+                    receive(_count_events(payload))
+                elif kind == FrameKind.WELCOME:
+                    await stream.send_all(protocol.sending(encode_watch(request)))
+                elif kind == FrameKind.WATCHING:
+                    task_status.started()
+                elif kind in (FrameKind.REFUSED, FrameKind.WATCH_ENDED):
+                    raise OSError(f"{address} refused the watch: {payload!r}")
+    raise OSError(f"{address} closed a connection")
+
+
+def _count_events(payload: bytes) -> int:
+    """The number of events in an EVENTS frame, found by their lengths."""
+    count = at = 0
+    while at < len(payload):
+        end = at + _REST.size + int(_REST.unpack_from(payload, at)[0])
+        at += PART_OVERHEAD_BYTES
+        while at < end:
+            at += _REST.size + int(_REST.unpack_from(payload, at)[0])
+            count += 1
+    return count
+
+
+# --- Recovery -----------------------------------------------------------------------------------------
+
+
+async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
+    """Kills the node that leads the group of a map, and writes to the map meanwhile. Raises LoadFailed or
+    QuorateError."""
+    addresses, pids = parse_url(arguments.target).addresses, arguments.pids
+    if len(pids) != len(addresses):
+        raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} nodes, not {len(pids)}")
+    health = arguments.health
+    if health and len(health) != len(addresses):
+        raise LoadFailed(f"--health needs an address for each of {len(addresses)} nodes, not {len(health)}")
+    value = b"x" * arguments.shape.value_bytes
+    async with connect(arguments.target) as client:
+        entries = client.map(RECOVERY, pinned=True)
+        system = recovery.System(
+            put=lambda number: entries.put(number, value), leader=partial(_leader, client, addresses),
+            serves=lambda number: _is_ready(health[number]) if health else serves(addresses[number]),
+            failures=(QuorateError,),
+        )
+        return await recovery.measure(
+            system, pids, arguments.shape.keys, arguments.warm_up, arguments.seconds, begun
+        )
+
+
+async def _leader(client: Client, addresses: Sequence[str]) -> int:
+    """The place of the node that leads the group of the map."""
+    shard_map = await client.shard_map()
+    group = shard_map.group(slot_of_name(shard_map.salt, "", RECOVERY))
+    while True:
+        status = await client.status()
+        leader = next((one["leader"] for one in status["groups"] if one["group"] == group), None)
+        for node in status["nodes"]:
+            if leader is not None and node["node"] == leader:
+                return addresses.index(node["client"])
+        await trio.sleep(_LOOK_SECONDS)
+
+
+async def _is_ready(address: str) -> bool:
+    """Whether ``/readyz`` succeeds: a process on a database serves, or could take over."""
+    try:
+        answer = await trio.to_thread.run_sync(urlopen, f"http://{address}/readyz", None, _PROBE_SECONDS)
+    except OSError:
+        return False
+    answer.close()
+    return True
+
+
+async def serves(address: str, tls: Tls | None = None) -> bool:
+    """Whether a node accepts clients and knows the leader of every group. Each attempt uses a new client,
+    which does not wait before it connects again."""
+    host, _, port = address.rpartition(":")
+    try:
+        async with await trio.open_tcp_stream(host.strip("[]"), int(port)):
+            pass
+    except OSError:
+        return False
+    with trio.move_on_after(_PROBE_SECONDS):
+        try:
+            async with connect(f"quorate://{address}", tls=tls) as client:
+                return bool((await client.status())["ready"])
+        except QuorateError:
+            return False
+    return False

@@ -1,0 +1,87 @@
+"""Describes loads in words: what varies among them, and what they share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.load.runs.results import Shape
+
+
+class Dimension(NamedTuple):
+    """A property in which loads can differ."""
+
+    name: str
+    """The field of a shape."""
+    title: str
+    format: Callable[[Any], str]
+    """Formats a value with its unit."""
+
+
+def _counted(noun: str) -> Callable[[int], str]:
+    return lambda number: f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def format_bytes(number: float) -> str:
+    """Like ``128 B`` or ``64 KiB``."""
+    unit = next((size for size in (2**20, 2**10) if number >= size and not number % size), 1)
+    return f"{number / unit:g} {({1: 'B', 2**10: 'KiB', 2**20: 'MiB'})[unit]}"
+
+
+def _format_rate(rate: float | None) -> str:
+    return "" if rate is None else f"{rate:,g}/s due"
+
+
+DIMENSIONS: Final = (
+    Dimension("rate", "calls due a second", _format_rate),
+    Dimension("callers", "callers", _counted("caller")),
+    Dimension("clients", "clients", _counted("client")),
+    Dimension("groups", "groups", _counted("group")),
+    Dimension("value_bytes", "size of values", format_bytes),
+    Dimension("keys", "keys", _counted("key")),
+    Dimension("nodes", "nodes", _counted("node")),
+)
+"""All but the workload."""
+
+
+def varying(shapes: Iterable[Shape]) -> list[Dimension]:
+    """The dimensions in which the shapes differ."""
+    known = set(shapes)
+    return [one for one in DIMENSIONS if len({getattr(shape, one.name) for shape in known}) > 1]
+
+
+def describe(shape: Shape, dimensions: Sequence[Dimension]) -> str:
+    """Describes a shape in the given dimensions: ``64 callers, 128 B``."""
+    return ", ".join(filter(None, (one.format(getattr(shape, one.name)) for one in dimensions)))
+
+
+def stated(shape: Shape) -> list[Dimension]:
+    """The dimensions that describe a shape alone. A single client goes without saying."""
+    return [one for one in DIMENSIONS if one.name != "clients" or shape.clients > 1]
+
+
+def shared(shapes: Iterable[Shape]) -> str:
+    """What all shapes have in common: ``3 nodes, 16 groups``."""
+    known = list(shapes)
+    vary = varying(known)
+    return describe(known[0], [one for one in stated(known[0])[::-1] if one not in vary])
+
+
+def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
+    """Describes each shape by its difference from the others of its workload, or by its callers and
+    clients."""
+    by_workload: dict[str, list[Shape]] = {}
+    for shape in shapes:
+        by_workload.setdefault(shape.workload, []).append(shape)
+    return {
+        shape: describe(shape, vary)
+        for ones in by_workload.values()
+        for vary in [varying(ones) or [one for one in stated(ones[0]) if one.name in ("callers", "clients")]]
+        for shape in ones
+    }
+
+
+def order(shape: Shape) -> tuple[Any, ...]:
+    """The sort key for shapes of a workload: closed loops come first."""
+    values = (getattr(shape, one.name) for one in DIMENSIONS if one.name != "rate")
+    return (shape.rate is not None, shape.rate or 0.0, *values)

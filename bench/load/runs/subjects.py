@@ -1,0 +1,91 @@
+"""What a system must provide to be measured."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Protocol, runtime_checkable
+
+from quorate.bench.load.runs.results import Shape
+
+
+class Cluster(Protocol):
+    """The running servers of a system."""
+
+    @property
+    def pids(self) -> list[int]:
+        """The servers' processes, in the order of the nodes. Empty if the only node runs in the process of
+        the load."""
+
+    @property
+    def target(self) -> str:
+        """The address for load generators, in the system's own format."""
+
+    def last_words(self) -> str:
+        """The last output of the servers."""
+
+    def stop(self) -> None:
+        """Stops the servers, and waits for them. Safe to repeat."""
+
+
+@runtime_checkable
+class CountsSyncs(Protocol):
+    """A cluster whose servers count their syncs."""
+
+    def syncs(self) -> int:
+        """Syncs of all servers' logs since they started. Raises RuntimeError if a server does not answer."""
+
+
+@runtime_checkable
+class HasDatabase(Protocol):
+    """A cluster whose only copy of the data is in PostgreSQL. It counts as one node."""
+
+    @property
+    def database_pid(self) -> int:
+        """The one of ``pids`` that starts PostgreSQL's other processes."""
+
+
+class Subject(Protocol):
+    """A system with one load generator. A server with two load generators makes two subjects."""
+
+    @property
+    def name(self) -> str:
+        """The name on the command line: ``etcd-native``."""
+
+    @property
+    def title(self) -> str:
+        """The name in reports, with the load generator: ``etcd (Go)``."""
+
+    @property
+    def server(self) -> str:
+        """Subjects with the same server share a cluster: ``etcd``."""
+
+    @property
+    def note(self) -> str:
+        """What readers of a comparison must know. May be empty."""
+
+    @property
+    def workloads(self) -> frozenset[str]:
+        """Names of the workloads that it supports."""
+
+    @property
+    def spreads(self) -> bool:
+        """Whether its load can spread the callers over several clients."""
+
+    def missing(self) -> str | None:
+        """Why it cannot run here, and what to install; None if it can run."""
+
+    def version(self) -> str:
+        """The versions of server and client."""
+
+    def start(self, directory: Path, nodes: int, groups: int) -> Cluster:
+        """Starts a new cluster on loopback with its data in ``directory``, and waits until it serves. Raises
+        RuntimeError with the servers' last output."""
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of a process that makes the load.
+
+        It prepares its data, warms up, prints the line ``measuring``, measures, and prints a
+        :class:`~quorate.bench.load.runs.results.Load` as JSON in its last line. If it has clients to close
+        first, it prints the line ``measured`` before that. If it fails, it writes the reason to standard
+        error and exits with a code other than 0.
+        """

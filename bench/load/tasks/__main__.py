@@ -1,0 +1,73 @@
+"""How fast Celery is on Quorate, on Redis, and on RabbitMQ with a quorum queue.
+
+One thread publishes tiny tasks, and one worker with two processes runs them. The brokers take turns in each
+round, and the table has the medians. The program starts and ends all servers itself, on loopback. It needs
+redis-server, rabbitmq-server, rabbitmqctl and epmd on the PATH, and Python's client for Redis.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import statistics
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+
+from quorate.bench.harness.programs.arguments import count, directory, option, say
+from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.load.peers.serving import make_directory
+from quorate.bench.load.runs.machine import describe
+from quorate.bench.load.runs.scratch import a_directory
+from quorate.bench.load.tasks.brokers import BROKERS
+from quorate.bench.load.tasks.measuring import Figures, measure
+
+PROGRAM = "python -m quorate.bench.tasks"
+
+
+def brokers(text: str) -> list[str]:
+    """Names of brokers, separated by commas."""
+    names = list(dict.fromkeys(text.split(",")))
+    if not set(names) <= BROKERS.keys():
+        raise argparse.ArgumentTypeError(f"{text!r}: expected some of {','.join(BROKERS)}")
+    return names
+
+
+def table(rounds: Mapping[str, Sequence[Figures]]) -> str:
+    """The medians of each broker, and the first broker's as multiples of each other one's."""
+    medians = {name: [*map(statistics.median, zip(*found, strict=True))] for name, found in rounds.items()}
+    rows = [["", "published/s", "run/s", "whole way/s", "one task, ms"]]
+    rows += [[name, *(f"{rate:,.0f}" for rate in row[:3]), f"{row[3]:.1f}"] for name, row in medians.items()]
+    first, *others = medians
+    for other in others:
+        ratios = (f"{one / two:.2f}" for one, two in zip(medians[first], medians[other], strict=True))
+        rows.append([f"{first} / {other}", *ratios])
+    return "\n".join(f"{row[0]:<20}" + "".join(f"{cell:>14}" for cell in row[1:]) for row in rows)
+
+
+def main() -> None:
+    """Measures, and prints the table."""
+    parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
+    option(parser, "--brokers", "which ones to measure", type=brokers, default=",".join(BROKERS))
+    option(parser, "--tasks", "how many tasks each rate is measured with", type=count, default=2000)
+    option(parser, "--rounds", "how often each broker is measured", type=count, default=3)
+    option(parser, "--data", "a directory on the disk for the brokers' data", type=directory)
+    given = parser.parse_args()
+    end_by_term()
+    with failing_in_one_line(PROGRAM), a_directory(given.data) as scratch, ExitStack() as running:
+        machine = describe(scratch)
+        urls = {}
+        for name in given.brokers:
+            say(f"starting {name}")
+            urls[name] = running.enter_context(BROKERS[name](make_directory(scratch, name)))
+        rounds: dict[str, list[Figures]] = {name: [] for name in urls}
+        for number in range(1, given.rounds + 1):
+            for name, url in urls.items():
+                rounds[name].append(measure(url, given.tasks, scratch))
+                shown = ", ".join(f"{key} {value:,.1f}" for key, value in rounds[name][-1]._asdict().items())
+                say(f"round {number}, {name}: {shown}; load average {os.getloadavg()[0]:.1f}")
+        print(f"{machine.cores} cores of {machine.cpu}; {machine.disk}")
+        print(table(rounds))
+
+
+if __name__ == "__main__":
+    main()

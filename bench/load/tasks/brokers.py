@@ -1,0 +1,114 @@
+"""Starts each broker on loopback for the length of a block, which gets the broker's URL."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import socket
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from kombu import Connection
+
+from quorate.bench.harness.nodes.cluster import Cluster
+from quorate.bench.load.peers.serving import Servers, find_program, free_ports, node_names
+from quorate.bench.load.runs.scratch import free_node_port
+from quorate.bench.load.tasks.app import TRANSPORT
+
+NODES: Final = 3
+GROUPS: Final = 16
+RABBITMQ_START_SECONDS: Final = 300.0
+_ERLANG_FLAGS: Final = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false"
+"""Otherwise Erlang listens on all interfaces, and leaves a daemon behind."""
+
+
+def _program(name: str, package: str) -> str:
+    path = find_program(name)
+    if path is None:
+        raise RuntimeError(f"{name} is not on the PATH; install {package}, or leave it out of --brokers")
+    return path
+
+
+def _listens(port: int) -> bool:
+    with socket.create_connection(("127.0.0.1", port), timeout=1):
+        return True
+
+
+@contextmanager
+def quorate(directory: Path) -> Iterator[str]:
+    """Three nodes."""
+    cluster = Cluster(directory, free_node_port(NODES), GROUPS, NODES)
+    try:
+        cluster.start(*cluster.names)
+        cluster.wait_until_ready(*cluster.names)
+        # This is the process's client. Left open, it would report that the nodes are gone.
+        with Connection(cluster.url(), transport=TRANSPORT, connect_timeout=60).connection.cluster:
+            yield cluster.url()
+    finally:
+        cluster.stop()
+
+
+@contextmanager
+def redis(directory: Path) -> Iterator[str]:
+    """One server that writes nothing to disk."""
+    if find_spec("redis") is None:
+        raise RuntimeError("the client for Redis is missing; run pip install 'celery[redis]'")
+    program, (port,), servers = _program("redis-server", "redis-server"), free_ports(1), Servers(directory)
+    try:
+        servers.start("redis", [program, "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
+        servers.wait(lambda: _listens(port))
+        yield f"redis://127.0.0.1:{port}"
+    finally:
+        servers.stop()
+
+
+@contextmanager
+def rabbitmq(directory: Path) -> Iterator[str]:
+    """A cluster of three nodes. Clients use the first, which so leads the queue."""
+    server, control, epmd = (
+        _program(name, "rabbitmq-server") for name in ("rabbitmq-server", "rabbitmqctl", "epmd")
+    )
+    epmd_port, *ports = free_ports(1 + 2 * NODES)
+    names = [f"{name}@localhost" for name in node_names(NODES)]
+    members = [f"cluster_formation.classic_config.nodes.{at} = {name}" for at, name in enumerate(names, 1)]
+    members.append("cluster_formation.peer_discovery_backend = classic_config")
+    cookie = directory / ".erlang.cookie"  # Nodes that start together would each write their own.
+    cookie.touch(0o600)
+    cookie.write_text(secrets.token_hex())
+    common = {
+        **os.environ, "HOME": str(directory), "ERL_EPMD_ADDRESS": "127.0.0.1",
+        "ERL_EPMD_PORT": str(epmd_port), "RABBITMQ_LOGS": "-",
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": _ERLANG_FLAGS, "RABBITMQ_CTL_ERL_ARGS": _ERLANG_FLAGS,
+        "RABBITMQ_MNESIA_BASE": str(directory), "RABBITMQ_LOG_BASE": str(directory),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
+    }
+    mapper, servers = Servers(directory), Servers(directory)
+    try:
+        mapper.start("epmd", [epmd], common)
+        mapper.wait(lambda: _listens(epmd_port))
+        for name, port, peer_port in zip(names, ports[:NODES], ports[NODES:], strict=True):
+            settings = directory / f"{name}.conf"
+            settings.write_text("\n".join([f"listeners.tcp.1 = 127.0.0.1:{port}", *members, ""]))
+            own = {
+                "RABBITMQ_NODENAME": name, "RABBITMQ_DIST_PORT": str(peer_port),
+                "RABBITMQ_CONFIG_FILE": str(settings),
+            }
+            servers.start(name, [server], {**common, **own})
+        servers.wait(lambda: all(map(_listens, ports[:NODES])), RABBITMQ_START_SECONDS)
+        command = [control, "--node", names[0], "await_online_nodes", str(NODES)]
+        joined = subprocess.run(command, env=common, capture_output=True, text=True, check=False)
+        if joined.returncode:
+            raise RuntimeError(f"RabbitMQ's nodes have not formed a cluster: {joined.stderr.strip()}")
+        yield f"amqp://127.0.0.1:{ports[0]}"
+    finally:
+        servers.stop()
+        mapper.stop()
+
+
+BROKERS: Final[dict[str, Callable[[Path], AbstractContextManager[str]]]] = {
+    "quorate": quorate, "redis": redis, "rabbitmq": rabbitmq,
+}

@@ -1,0 +1,80 @@
+"""One round of measurements on one broker."""
+
+from __future__ import annotations
+
+import os
+import statistics
+import sys
+import time
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from kombu import pools
+
+from quorate.bench.load.peers.serving import Servers
+from quorate.bench.load.tasks.app import TIMES, make_app
+
+WARM_UP: Final = 50
+"""The first tasks of a new publisher or worker, which are not measured."""
+SINGLES: Final = 100
+"""The number of tasks that are sent one at a time."""
+WAIT_SECONDS: Final = 300.0
+
+
+class Figures(NamedTuple):
+    """The results of a round."""
+
+    publish: float
+    """Tasks a second that one thread publishes while no worker runs."""
+    run: float
+    """Tasks a second that the worker runs from a full queue."""
+    whole: float
+    """Tasks a second from the first publish to the last run, while both go on."""
+    latency_ms: float
+    """The median time from the start of a publish to the run, for a worker that is idle."""
+
+
+def measure(url: str, tasks: int, directory: Path) -> Figures:
+    """Starts a worker, and ends it again. Raises RuntimeError if it fails, or runs a task twice."""
+    file, worker = directory / "times", Servers(directory)
+    file.write_bytes(b"")
+    sent = 0
+
+    def publish(note: Any, count: int) -> float:
+        nonlocal sent
+        start = time.monotonic()
+        for _ in range(count):
+            note.delay(time.monotonic())
+        sent += count
+        return time.monotonic() - start
+
+    def last_times(count: int) -> list[tuple[float, float]]:
+        worker.wait(lambda: file.stat().st_size >= sent * TIMES.size, WAIT_SECONDS)
+        times = list(TIMES.iter_unpack(file.read_bytes()))
+        if len(dict(times)) != len(times):
+            raise RuntimeError(f"a task ran twice on {url}, so the figures would be wrong; measure again")
+        return times[-count:]
+
+    with make_app(url, file) as app:
+        note = app.tasks["note"]
+        try:
+            publish(note, WARM_UP)
+            publish_seconds = publish(note, tasks)
+            command = [sys.executable, "-P", "-m", "quorate.bench.load.tasks.app", url, str(file)]
+            worker.start("worker", command, {**os.environ, "C_FORCE_ROOT": "1"})
+            runs = [ran for _, ran in last_times(tasks + 1)]
+            publish(note, tasks)
+            both = last_times(tasks)
+            singles = []
+            for _ in range(SINGLES):
+                publish(note, 1)
+                singles += last_times(1)
+        finally:
+            worker.stop()
+            pools.reset()  # kombu shares them among all applications with the same URL.
+    return Figures(
+        publish=tasks / publish_seconds,
+        run=tasks / (max(runs) - min(runs)),
+        whole=tasks / (max(ran for _, ran in both) - min(began for began, _ in both)),
+        latency_ms=1000 * statistics.median(ran - began for began, ran in singles),
+    )

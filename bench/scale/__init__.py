@@ -1,5 +1,0 @@
-"""How throughput grows with the number of nodes, if each has the same share of a core."""
-
-from quorate.bench.programs.extras import require
-
-require(__name__, "hdrh", "bench")

@@ -1,5 +1,0 @@
-"""Measures Celery on Quorate, beside Redis and RabbitMQ."""
-
-from quorate.bench.programs.extras import require
-
-require(__name__, "celery", "celery")

@@ -1,0 +1,1 @@
+"""Checks that Quorate is correct: simulators, faults on real processes, workloads and the checker."""

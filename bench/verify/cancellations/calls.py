@@ -1,0 +1,481 @@
+"""The calls to cancel: every one that waits for something, or holds it for the session.
+
+A :class:`Target` has the calls of one primitive. It keeps the primitive busy with another client, so that the
+calls wait, and knows what the primitive looks like when no call has left a trace.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from itertools import count
+from typing import Any, Final, NamedTuple
+
+import anyio
+
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.primitives.errors import SessionLost
+from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier
+from quorate.primitives.types.group.handle import Membership, MembershipEnded
+from quorate.primitives.types.kv.handle import Kv
+from quorate.primitives.types.lock.handle import Locks
+from quorate.primitives.types.log.handle import LogEntry
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.router.client.openers import Openers
+
+BUSY_SECONDS: Final = 0.01
+"""The longest time for which the other client holds something."""
+ALONE_SECONDS: Final = 0.1
+"""A call that nothing can answer waits for so long at least."""
+TASKS: Final = 3
+"""Tasks in the work queue, for which the callers contend."""
+PERMITS: Final = 3
+
+Call = Callable[[], Coroutine[Any, Any, Any]]
+
+
+class Stage(NamedTuple):
+    """What all targets share."""
+
+    client: Openers
+    """Its calls are cancelled."""
+    other: Openers
+    name: str
+    """Every name of a primitive begins with it."""
+    dice: random.Random
+    loses: bool
+    """Whether the client also loses its session now and then."""
+
+    async def pause(self) -> None:
+        """Waits for a moment."""
+        await anyio.sleep(self.dice.random() * BUSY_SECONDS)
+
+
+class Target:
+    """Calls to one primitive."""
+
+    def __init__(self, stage: Stage) -> None:
+        self.stage: Final = stage
+        self.calls: dict[str, Call] = {}
+        """By name."""
+
+    async def undo(self, result: Any) -> None:
+        """Gives back what a call returned that was not cancelled."""
+        if isinstance(result, Held):
+            await result.release()
+
+    def works(self) -> Sequence[Call]:
+        """What keeps the primitive busy, until it is cancelled."""
+        return ()
+
+    async def is_clean(self) -> bool:
+        """Whether no trace of a call is left. Raises HistoryViolation for one that will not go away."""
+        return True
+
+
+class Guard(Target):
+    """Something that is held in turns."""
+
+    def __init__(
+        self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call
+    ) -> None:
+        super().__init__(stage)
+        self.calls = calls
+        self._busy: Final = busy
+        self._acquire_all: Final = acquire_all
+
+    def works(self) -> Sequence[Call]:
+        return (self._hold,)
+
+    async def _hold(self) -> None:
+        while True:
+            async with self._busy:
+                await self.stage.pause()
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        grant = await self._acquire_all()
+        return grant is not None and bool(await grant.release())
+
+
+def guards(stage: Stage) -> list[Target]:
+    """Locks of all kinds, permits, and read-write locks."""
+    client, other, name = stage.client, stage.other, stage.name
+    permits, other_permits = (opener.semaphore(name + " pool", permits=PERMITS) for opener in (client, other))
+    prices, other_prices = (opener.read_write_lock(name + " prices") for opener in (client, other))
+    again = client.lock(name + " again", reentrant=True)
+    several = _locks(other, name, name + " other")
+
+    async def work(lock: Acquirer[Any]) -> None:
+        async with lock:
+            await stage.pause()
+
+    async def work_twice() -> None:
+        async with again:
+            await work(again)
+
+    def guard(kind: str, open: Callable[[Openers], Acquirer[Any]]) -> Guard:
+        return Guard(stage, {kind: open(client).acquire}, open(other), open(other).try_acquire)
+
+    calls: dict[str, Call] = {
+        "acquire": client.lock(name).acquire,
+        "try to acquire": client.lock(name).try_acquire,
+        "work under a lock": partial(work, client.lock(name)),
+        "acquire several": _locks(client, name + " other", name).acquire,
+    }
+    return [
+        Guard(stage, calls, other.lock(name), several.try_acquire),
+        Guard(stage, {"acquire again": work_twice}, other.lock(name + " again"),
+              other.lock(name + " again").try_acquire),
+        guard("acquire with a delay", lambda opener: opener.lock(name + " late", delay=BUSY_SECONDS)),
+        guard("lock a key", lambda opener: opener.map(name + " map").lock("key")),
+        guard("lock a sorted key", lambda opener: opener.sorted_map(name + " keys").lock("key")),
+        Guard(stage, {"take permits": partial(permits.acquire, 2)}, other_permits,
+              partial(other_permits.try_acquire, PERMITS)),
+        Guard(stage, {"read": prices.read().acquire, "write": prices.write().acquire}, other_prices.write(),
+              other_prices.write().try_acquire),
+    ]
+
+
+def _locks(client: Openers, *names: str) -> Locks:
+    """Several locks, of any client."""
+    return Locks(client.lock(names[0])._port, client.namespace, names)
+
+
+class Elements(Target):
+    """A queue, which must keep all elements that were not delivered, in the order of their offers."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        queue = stage.client.queue(stage.name + " queue")
+        self.calls = {"take": queue.take, "poll": queue.poll}
+        self._queue: Final = stage.other.queue(stage.name + " queue")
+        self._offered: list[int] = []
+        self._delivered: set[int] = set()
+
+    async def undo(self, result: int | None) -> None:
+        if result in self._delivered:
+            raise HistoryViolation(f"{result} is delivered twice")
+        if result is not None:
+            self._delivered.add(result)
+
+    def works(self) -> Sequence[Call]:
+        return (self._offer,)
+
+    async def _offer(self) -> None:
+        while True:
+            self._offered.append(len(self._offered))
+            with anyio.CancelScope(shield=True):
+                await self._queue.offer(self._offered[-1])
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        left = [element for element in self._offered if element not in self._delivered]
+        found = [element async for element in self._queue]
+        if self.stage.loses:  # Elements on the way to a client that loses its session are lost.
+            left = [element for element in left if element in found]
+        if found != left:
+            if len(found) == len(left):
+                raise HistoryViolation(f"the queue has {found} instead of {left}")
+            return False
+        # No call waits any more, so a new element stays.
+        await self._queue.offer(-1)
+        if [element async for element in self._queue] != [*left, -1]:
+            raise HistoryViolation("a cancelled call took an element")
+        await self._queue.clear()
+        return True
+
+
+class Tasks(Target):
+    """A work queue with a few tasks, which all come back."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        mine = stage.client.work_queue(stage.name + " work")
+        self.calls = {
+            "take a task": mine.take, "next task": self._next, "try to take a task": mine.try_take,
+            "take tasks": partial(mine.take_many, TASKS - 1),
+        }
+        self._work: Final = mine.work(TASKS)
+        self._tasks: Final = stage.other.work_queue(stage.name + " work")
+
+    async def _next(self) -> Task:
+        return await anext(self._work)
+
+    async def undo(self, result: Task | list[Task] | None) -> None:
+        for task in result if isinstance(result, list) else [result]:
+            await super().undo(task)
+
+    def works(self) -> Sequence[Call]:
+        return (partial(self._tasks.submit_many, range(TASKS)),)
+
+    async def is_clean(self) -> bool:
+        stats = await self._tasks.stats()
+        if (stats.ready, stats.waiting) != (TASKS, 0):
+            return False
+        if not self.stage.loses and any([task.attempts async for task in self._tasks.tasks()]):
+            raise HistoryViolation("a cancelled call counts as an attempt of a task")
+        await self._tasks.clear()
+        return True
+
+
+class Candidates(Target):
+    """An election."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        mine = stage.client.election(stage.name + " election")
+        self._election: Final = stage.other.election(stage.name + " election")
+        self.calls = {"campaign": partial(mine.stand, "x"), "lead": partial(self._lead, mine)}
+
+    async def _lead(self, election: Any) -> None:
+        async with election.campaign("x"):
+            await self.stage.pause()
+
+    def works(self) -> Sequence[Call]:
+        return (self._lead_again,)
+
+    async def _lead_again(self) -> None:
+        while True:
+            await self._lead(self._election)
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        leadership = await self._election.leadership()
+        return leadership.leader is None and not leadership.candidates
+
+
+class Members(Target):
+    """A group for which clients want to be the same member."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        mine = stage.client.group(stage.name + " group")
+        self.calls = {"join": partial(mine.join, "x"), "try to join": partial(mine.try_join, "x")}
+        self._group: Final = stage.other.group(stage.name + " group")
+
+    def works(self) -> Sequence[Call]:
+        return (self._join,)
+
+    async def _join(self) -> None:
+        while True:
+            async with await self._group.join("x"):
+                await self.stage.pause()
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        return not [member async for member in self._group]
+
+
+class Messages(Target):
+    """Two members of a group that send each other messages. Each message must get its own reply."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        self._mine: Final = stage.client.group(stage.name + " messages")
+        self._theirs: Final = stage.other.group(stage.name + " messages")
+        self._member: Membership | None = None
+        self._numbers: Final = count()
+        self.calls = {
+            "receive": self._receive,
+            "send": lambda: self._send(partial(self._mine.send, "theirs")),
+            "send to any": lambda: self._send(self._mine.send_any),
+        }
+
+    async def _send(self, send: Callable[[int], Awaitable[Any]]) -> None:
+        number = next(self._numbers)
+        reply = await send(number)
+        if reply is not None and reply.value != number:
+            raise HistoryViolation(f"the reply to message {number} is {reply.value}")
+
+    async def _receive(self) -> Any:
+        member = self._member
+        return None if member is None else (member, await member.receive())
+
+    async def undo(self, result: Any) -> None:
+        if result is not None:
+            member, message = result
+            await member.acknowledge(message, message.value)
+
+    def works(self) -> Sequence[Call]:
+        return self._be_member, self._answer, self._ask
+
+    async def _be_member(self) -> None:
+        while True:
+            try:
+                async with await self._mine.join("mine") as self._member:
+                    await anyio.sleep_forever()
+            except SessionLost:
+                if not self.stage.loses:
+                    raise
+
+    async def _answer(self) -> None:
+        async with await self._theirs.join("theirs") as member:
+            async for message in member.messages():
+                await member.acknowledge(message, message.value)
+                await self.stage.pause()
+
+    async def _ask(self) -> None:
+        while True:
+            await self._send(partial(self._theirs.send, "mine"))
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        if [member async for member in self._theirs]:
+            return False
+        async with await self._theirs.join("last") as member:
+            with anyio.move_on_after(ALONE_SECONDS):
+                message = await member.receive()
+                raise HistoryViolation(f"message {message.value} of a cancelled call is delivered")
+        return True
+
+
+class Parties(Target):
+    """Two barriers: one for rounds, and one to pass."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        mine, my_gate = (stage.client.barrier(stage.name + end) for end in (" barrier", " gate"))
+        self._barrier, self._gate = (stage.other.barrier(stage.name + end) for end in (" barrier", " gate"))
+        self.calls = {
+            "enter": mine.enter,
+            "work in a round": partial(self._work, mine),
+            "pass": partial(_pass, my_gate),
+        }
+
+    async def _work(self, barrier: Barrier) -> None:
+        async with await barrier.enter():
+            await self.stage.pause()
+
+    def works(self) -> Sequence[Call]:
+        return partial(self._repeat, self._work, self._barrier), partial(self._repeat, _pass, self._gate)
+
+    async def _repeat(self, meet: Callable[[Barrier], Awaitable[None]], barrier: Barrier) -> None:
+        while True:
+            await meet(barrier)
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        if await self._gate.waiting():
+            return False
+        with anyio.move_on_after(ALONE_SECONDS):
+            await self._barrier.enter()
+            raise HistoryViolation("a cancelled call still counts as a party of the barrier")
+        return True
+
+
+async def _pass(barrier: Barrier) -> None:
+    """Passes a barrier. A client that lost its session while it waited has broken it."""
+    try:
+        await barrier.wait()
+    except BrokenBarrier:
+        await barrier.reset()
+
+
+class Closed(Target):
+    """A latch that never opens."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        self.calls = {"wait": stage.client.latch(stage.name + " latch").wait}
+
+
+class Entries(Target):
+    """Entries that live as long as the session."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        name, keys = stage.name, count()
+        self._map: Final = stage.client.map(name + " bound", pinned=True)
+        sorted_map, tree = stage.client.sorted_map(name + " sorted"), stage.client.tree(name + " tree")
+
+        async def put() -> Call:
+            key = next(keys)
+            await self._map.put(key, None, session=True)
+            return partial(self._map.remove, key)
+
+        async def append() -> Call:
+            return partial(sorted_map.remove, await sorted_map.append("x", None, session=True))
+
+        async def create() -> Call:
+            made = await tree.create("/x", session=True, sequential=True)
+            assert made is not None, "a sequential node is new"
+            return partial(tree.remove, made)
+
+        self.calls = {"put for the session": put, "append for the session": append, "create a node": create}
+
+    async def undo(self, result: Call) -> None:
+        await result()
+
+    async def is_clean(self) -> bool:
+        if not self.stage.loses:  # A put that was cancelled may take effect. Its entry ends with the session.
+            await self._map.clear()
+        other, name = self.stage.other, self.stage.name
+        sized = (other.map(name + " bound"), other.sorted_map(name + " sorted"), other.tree(name + " tree"))
+        return not any([await one.size() for one in sized])
+
+
+class Leases(Target):
+    """Leases of a key space, which last as long as the session."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        mine = stage.client.kv(stage.name + " leases")
+        self.calls = {"grant a lease": mine.grant, "work with a lease": partial(self._work, mine)}
+        self._entries: Final = stage.other.kv(stage.name + " leases")
+
+    async def _work(self, entries: Kv) -> None:
+        async with await entries.grant():
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        return not [lease async for lease in self._entries.leases()]
+
+
+class Follower(Target):
+    """A consumer of a log, which must get each entry once and in order."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        self.calls = {"next entry": self._next}
+        self._log: Final = stage.other.log(stage.name + " log")
+        self._entries: Final[AsyncIterator[LogEntry]] = stage.client.log(stage.name + " log").consume("x")
+        self._turn: Final = anyio.Lock()
+        self._read = 0
+        """The index of the next entry; 0 before the first one."""
+        self._appended = 0
+
+    async def _next(self) -> None:
+        async with self._turn:
+            entry = await anext(self._entries)
+            if self._read not in (0, entry.index):
+                raise HistoryViolation(f"a consumer got entry {entry.index} instead of {self._read}")
+            self._read = entry.index + 1
+
+    def works(self) -> Sequence[Call]:
+        return (self._append,)
+
+    async def _append(self) -> None:
+        while True:
+            if self._read >= self._appended:  # With entries in stock, no call would wait.
+                with anyio.CancelScope(shield=True):
+                    self._appended = await self._log.append(None) + 1
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        while self._read < self._appended:
+            await self._next()
+        await self._log.clear()
+        return await self._log.forget("x")
+
+
+def targets(stage: Stage) -> list[Target]:
+    """All of them."""
+    kinds = (Elements, Tasks, Candidates, Members, Messages, Parties, Closed, Entries, Leases, Follower)
+    return [*guards(stage), *(kind(stage) for kind in kinds)]
+
+
+LOST: Final = (SessionLost, MembershipEnded)
+"""What calls raise when their client loses its session."""

@@ -1,0 +1,313 @@
+"""Programs whose calls are interrupted at random moments: with threads, on trio and on asyncio.
+
+A result is stored in the statement that makes the call. Python raises between two functions, so a program has
+either the result or the exception.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import count
+from random import Random
+from types import FrameType
+from typing import Any, Final
+
+import anyio
+import trio
+
+from quorate.bench.verify.cancellations.takes import KINDS, Supply
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.group.handle import Message
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.router.blocking.client import connect as connect_blocking
+from quorate.router.client.client import connect
+
+SHORTEST_SECONDS: Final = 0.002
+LONGEST_SECONDS: Final = 1.0
+"""The longest time until a call is interrupted lies between these. It grows until a third of the calls
+complete, so that calls are interrupted at all stages on slow computers, too."""
+GROWTH: Final = 1.1
+EPISODE: Final = 200
+"""After so many interruptions, another program goes on with other primitives."""
+CLOSINGS: Final = 10
+"""One of so many interruptions closes the client."""
+
+
+class TimeLimit(Exception):
+    """Raised by a signal's handler, as by Celery's soft time limit."""
+
+
+def _signal_at(step: int, files: str) -> Callable[[FrameType, str, object], None]:
+    """A profiler that sends ``SIGALRM`` as the main thread enters a function, after ``step`` others. Only
+    those of files with ``files`` in their path count."""
+    others = iter(range(step))
+
+    def enter(frame: FrameType, event: str, _: object) -> None:
+        code = frame.f_code
+        # Python runs no signal handler where a coroutine goes on.
+        begins = event == "call" and frame.f_lineno == code.co_firstlineno
+        if begins and files in code.co_filename and next(others, None) is None:
+            sys.setprofile(None)
+            signal.raise_signal(signal.SIGALRM)
+
+    return enter
+
+
+class Program:
+    """What the programs of all styles share."""
+
+    FILES = "/blocking/"
+    """These have the functions through which a result passes to the program."""
+    STEPS = 16
+    """How many of their functions a call enters, about."""
+
+    def __init__(self, supply: Supply, url: str, interruptions: int, seed: int) -> None:
+        self.supply: Final = supply
+        self.url: Final = url
+        self.interruptions: Final = interruptions
+        self.dice: Final = Random(seed)
+        self.results: Final[dict[int, Any]] = {}
+        """By number of the call."""
+        self.numbers: Final = count()
+        self._longest_seconds = SHORTEST_SECONDS
+        self._profiler: Callable[[FrameType, str, object], None] | None = None
+        """Kept alive here: Python 3.11 still calls a profiler that a finalizer has just removed."""
+
+    def is_over(self) -> bool:
+        return self.supply.interrupted.total() >= self.interruptions
+
+    def seconds(self) -> float:
+        """A time after which to interrupt a call."""
+        return max(1e-5, self.dice.random() * self._longest_seconds)
+
+    def send_signal(self) -> None:
+        """Raises ``SIGALRM`` at a random moment, or at a random step of the next call: a result passes to
+        the program in too little time for a timer."""
+        if self.dice.random() < 0.5:
+            signal.setitimer(signal.ITIMER_REAL, self.seconds())
+        else:
+            self._profiler = _signal_at(self.dice.randrange(self.STEPS), self.FILES)
+            sys.setprofile(self._profiler)
+
+    def calls(self, client: Any, member: Any) -> dict[str, Callable[[], Any]]:
+        """The calls of a client and a member of the group, by kind."""
+        name = self.supply.name
+        elements, tasks = client.queue(name + " elements"), client.work_queue(name + " tasks")
+        lock, pool = client.lock(name + " lock"), client.semaphore(name + " permits")
+        calls = (elements.take, elements.poll, member.receive, tasks.take, pool.acquire, lock.acquire)
+        return dict(zip(KINDS, calls, strict=True))
+
+    def keep(self, number: int) -> Any:
+        """Notes an element that a call returned. Returns anything else, which is to be given back."""
+        if number in self.results:
+            self._longest_seconds = max(self._longest_seconds / GROWTH**2, SHORTEST_SECONDS)
+        else:
+            self._longest_seconds = min(self._longest_seconds * GROWTH, LONGEST_SECONDS)
+        result = self.results.pop(number, None)
+        if type(result) is int:
+            self.supply.taken[number] = result
+            return None
+        return result
+
+
+# --- Threads ------------------------------------------------------------------------------------------
+
+
+class Threads(Program):
+    """Signals whose handlers raise in the main thread, futures that are cancelled, and clients that another
+    thread closes."""
+
+    is_open = False
+    """Whether the signal's handler raises."""
+
+    def run(self) -> None:
+        with self._handling():
+            while not self.is_over():
+                with connect_blocking(self.url) as client:
+                    name = f"member {next(self.numbers)}"
+                    with suppress(QuorateError):  # The client is closed in the end.
+                        member = client.group(self.supply.name + " members").join(name)
+                        while not self.is_over() and self.dice.randrange(CLOSINGS):
+                            self._interrupt(client, self.calls(client, member), member)
+                        self._close(client, self.calls(client, member))
+
+    @contextmanager
+    def _handling(self) -> Iterator[None]:
+        def handle(*_: object) -> None:
+            if self.is_open:
+                self.is_open = False
+                raise self.dice.choice((KeyboardInterrupt, TimeLimit))
+
+        former = signal.signal(signal.SIGALRM, handle)
+        try:
+            yield
+        finally:
+            signal.signal(signal.SIGALRM, former)
+
+    def _interrupt(self, client: Any, calls: dict[str, Callable[[], Any]], member: Any) -> None:
+        kind, number = self.dice.choice(KINDS), next(self.numbers)
+        if self.dice.random() < 0.5:
+            future = client.submit(calls[kind])
+            time.sleep(self.seconds())
+            if future.cancel():
+                self.supply.interrupted[f"future of {kind}"] += 1
+            else:
+                self.results[number] = future.result()
+        else:
+            call = calls[kind]
+            self.send_signal()
+            try:
+                self.is_open = True
+                self.results[number] = call()
+                self.is_open = False
+            except (KeyboardInterrupt, TimeLimit):
+                self.supply.interrupted[kind] += 1
+            finally:
+                sys.setprofile(None)
+        result = self.keep(number)
+        if isinstance(result, Message):
+            member.acknowledge(result, result.value)
+        elif result is not None:
+            result.complete() if hasattr(result, "complete") else result.release()
+
+    def _close(self, client: Any, calls: dict[str, Callable[[], Any]]) -> None:
+        """Closes the client while the main thread waits."""
+        closing = threading.Timer(self.seconds(), client.close)
+        closing.start()
+        number = next(self.numbers)
+        try:
+            self.results[number] = calls[self.dice.choice(KINDS[:2])]()
+        except QuorateError:
+            self.supply.interrupted["closed"] += 1
+        closing.join()
+        self.keep(number)
+
+
+# --- Event loops --------------------------------------------------------------------------------------
+
+
+class Loops(Program):
+    """Clients that are closed while tasks wait, and interruptions of the main task."""
+
+    async def main(self) -> None:
+        while not self.is_over():
+            async with anyio.create_task_group() as waiting:
+                numbers = []
+                async with connect(self.url) as client:
+                    name = f"member {next(self.numbers)}"
+                    member = await client.group(self.supply.name + " members").join(name)
+                    calls = self.calls(client, member)
+                    while not self.is_over() and self.dice.randrange(CLOSINGS):
+                        await self._interrupt(calls, member)
+                    for kind in KINDS[:2]:
+                        numbers.append(next(self.numbers))
+                        waiting.start_soon(self._wait, numbers[-1], calls[kind])
+                    await anyio.sleep(self.seconds())
+            for number in numbers:
+                self.keep(number)
+
+    async def _wait(self, number: int, call: Callable[[], Awaitable[Any]]) -> None:
+        try:
+            self.results[number] = await call()
+        except QuorateError:
+            self.supply.interrupted["closed"] += 1
+
+    async def _interrupt(self, calls: dict[str, Callable[[], Awaitable[Any]]], member: Any) -> None:
+        kind, number = self.dice.choice(KINDS), next(self.numbers)
+        if await self.interrupted(number, calls[kind]):
+            self.supply.interrupted[kind] += 1
+        result = self.keep(number)
+        if isinstance(result, Message):
+            await member.acknowledge(result, result.value)
+        elif isinstance(result, Task):
+            await result.complete()
+        elif isinstance(result, Held):
+            await result.release()
+
+    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+        """Stores the result of a call, or interrupts it. Returns whether it was interrupted."""
+        raise NotImplementedError
+
+
+class Trio(Loops):
+    """Ctrl-C, which trio raises in the main task."""
+
+    FILES = "/primitives/"
+    STEPS = 8
+
+    def run(self) -> None:
+        # As if the user pressed Ctrl-C when the timer expires.
+        former = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
+        # Programs that were started in the background ignore it.
+        ignored = signal.signal(signal.SIGINT, signal.default_int_handler)
+        try:
+            trio.run(trio.lowlevel.enable_ki_protection(self.main))
+        finally:
+            signal.signal(signal.SIGALRM, former)
+            signal.signal(signal.SIGINT, ignored)
+
+    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+        try:
+            self.send_signal()
+            await self._store(number, call)
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            sys.setprofile(None)
+            await trio.lowlevel.checkpoint()
+        except KeyboardInterrupt:
+            return True
+        finally:
+            sys.setprofile(None)
+        return False
+
+    @trio.lowlevel.disable_ki_protection
+    async def _store(self, number: int, call: Callable[[], Awaitable[Any]]) -> None:
+        self.results[number] = await call()
+
+
+class Asyncio(Loops):
+    """Cancellation of the main task, which is what Ctrl-C does on asyncio."""
+
+    def run(self) -> None:
+        asyncio.run(self.main())
+
+    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+        task = asyncio.current_task()
+        assert task is not None
+        timer = asyncio.get_running_loop().call_later(self.seconds(), task.cancel)
+        try:
+            self.results[number] = await call()
+            timer.cancel()
+            await asyncio.sleep(0)
+        except asyncio.CancelledError:
+            task.uncancel()
+            return True
+        return False
+
+
+PROGRAMS: Final[dict[str, type[Threads | Trio | Asyncio]]] = {
+    "threads": Threads, "trio": Trio, "asyncio": Asyncio
+}
+
+
+def interrupt_randomly(url: str, interruptions: int, seed: int, style: str) -> tuple[Counter[str], int]:
+    """Runs programs in the main thread until they were interrupted so often, and accounts for what they took.
+    Returns the interruptions by kind, and the number of elements taken. Raises HistoryViolation or
+    QuorateError."""
+    interrupted: Counter[str] = Counter()
+    taken = 0
+    while interrupted.total() < interruptions:
+        name = f"interrupted {seed} {style} {interrupted.total()}"
+        with Supply(url, name, seed + taken) as supply:
+            count = min(EPISODE, interruptions - interrupted.total())
+            PROGRAMS[style](supply, url, count, seed + taken).run()
+        interrupted += supply.interrupted
+        taken += len(supply.taken)
+    return interrupted, taken

@@ -1,0 +1,159 @@
+"""Interrupts calls that take something, at random moments, and accounts for everything that was taken.
+
+Python can raise between any two steps of a program: a signal's handler in the main thread, or Ctrl-C. Futures
+are cancelled and clients closed as a result arrives. Meanwhile slots move and leaders change. At the end each
+element is with the program or in its queue, each message was answered, each task is completed or as if never
+taken, and all locks and permits are free.
+
+:class:`Supply` has what the programs in ``programs.py`` take.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from concurrent.futures import Future
+from contextlib import suppress
+from random import Random
+from typing import Any, Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.primitives.errors import QuorateError
+from quorate.router.blocking.client import connect
+from quorate.router.blocking.handles_generated import Client
+
+KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
+"""What programs take."""
+PERMITS: Final = 2
+STOCK: Final = 3
+"""So many elements and tasks are there at most, so that calls often wait."""
+PAUSE_SECONDS: Final = 0.004
+"""The longest pause between two supplies."""
+MOVE_SECONDS: Final = 0.3
+"""The longest time between two moves of a slot or a leadership."""
+SETTLE_SECONDS: Final = 20.0
+"""The time within which every trace of interrupted calls must be gone."""
+
+
+class Supply:
+    """Provides elements, messages and tasks, moves slots and leaderships, and knows what must be left."""
+
+    def __init__(self, url: str, name: str, seed: int) -> None:
+        self.name: Final = name
+        self.taken: Final[dict[int, Any]] = {}
+        """What programs took from the queue, by any number of their own."""
+        self.interrupted: Final[Counter[str]] = Counter()
+        self._client: Final[Client] = connect(url, session_timeout=60)  # Tests share slow computers.
+        self._dice: Final = Random(seed)
+        self._is_over: Final = threading.Event()
+        self._offered = 0
+        self._submitted = 0
+        self._messages: list[Future[Any]] = []
+        self._errors: list[BaseException] = []
+        self._threads: Final = [threading.Thread(target=self._work, args=(step,)) for step in (
+            self._supply, self._move
+        )]
+
+    def __enter__(self) -> Supply:
+        client, name = self._client, self.name
+        client.queue(name + " elements").clear(timeout=SETTLE_SECONDS)
+        client.work_queue(name + " tasks", attempts=1).clear()
+        client.lock(name + " lock").acquire().release()
+        client.semaphore(name + " permits", permits=PERMITS).acquire().release()
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
+        self._is_over.set()
+        for thread in self._threads:
+            thread.join()
+        try:
+            if kind is None:
+                if self._errors:
+                    raise self._errors[0]
+                self._check()
+        finally:
+            self._client.close()
+
+    def _work(self, step: Any) -> None:
+        try:
+            while not self._is_over.is_set():
+                step()
+        except BaseException as error:
+            self._errors.append(error)
+
+    def _supply(self) -> None:
+        client, name = self._client, self.name
+        time.sleep(self._dice.random() * PAUSE_SECONDS)
+        if client.queue(name + " elements").size() < STOCK:
+            client.queue(name + " elements").offer(self._offered)
+            self._offered += 1
+        if client.work_queue(name + " tasks").stats().ready < STOCK:
+            client.work_queue(name + " tasks").submit(self._submitted)
+            self._submitted += 1
+        if sum(not message.done() for message in self._messages) < STOCK:
+            send = client.group(name + " members").send_any
+            self._messages.append(client.submit(send, len(self._messages)))
+
+    def _move(self) -> None:
+        """Moves the slot of a primitive to another group, or a group's leadership to another node."""
+        self._is_over.wait(self._dice.random() * MOVE_SECONDS)
+        client, dice = self._client, self._dice
+        shard_map = client.shard_map()
+        groups = sorted(shard_map.groups)
+        with suppress(QuorateError):  # Another change may be under way.
+            if dice.random() < 0.3:
+                group = dice.choice(groups)
+                client.admin("group-transfer", group, dice.choice(shard_map.groups[group].replicas)[1])
+                return
+            kind = dice.choice(("elements", "tasks", "members", "lock", "permits"))
+            info = client.admin("primitive-info", f"{self.name} {kind}")
+            if info is None:
+                return
+            slot = info["partitions"][0]["slot"]
+            others = [group for group in groups if group != shard_map.group(slot)]
+            client.admin("slot-move", dice.choice(others), slot, slot)
+
+    # --- The account ----------------------------------------------------------------------------------
+
+    def _check(self) -> None:
+        """Raises HistoryViolation if something is lost, there twice, or still held."""
+        client, name = self._client, self.name
+        with client.group(name + " members").join("last") as member:
+            for message in self._messages:
+                while not message.done():
+                    with suppress(TimeoutError):
+                        got = member.receive(timeout=1)
+                        member.acknowledge(got, got.value)
+            for number, message in enumerate(self._messages):
+                if message.result().value != number:
+                    raise HistoryViolation(f"the reply to message {number} is {message.result().value}")
+        self._until(lambda: client.work_queue(name + " tasks").stats().assigned == 0, "a task is assigned")
+        stats = client.work_queue(name + " tasks").stats()
+        if stats.dead or stats.ready + stats.completed != self._submitted:
+            raise HistoryViolation(f"of {self._submitted} tasks, none of which failed, there are {stats}")
+        for task in client.work_queue(name + " tasks").tasks():
+            if task.attempts:
+                raise HistoryViolation(f"an interrupted call counts as an attempt of task {task.id}")
+        self._until(lambda: _frees(client.lock(name + " lock").try_acquire()), "the lock is taken")
+        pool = client.semaphore(name + " permits")
+        self._until(lambda: _frees(pool.try_acquire(PERMITS)), "a permit is taken")
+        left = list(client.queue(name + " elements"))
+        found = Counter(left) + Counter(self.taken.values())
+        if found != Counter(range(self._offered)):
+            lost = sorted(set(range(self._offered)) - set(found))
+            twice = sorted(element for element, count in found.items() if count > 1)
+            raise HistoryViolation(f"of {self._offered} elements, {lost} are lost and {twice} there twice")
+
+    def _until(self, holds: Any, otherwise: str) -> None:
+        end = time.monotonic() + SETTLE_SECONDS
+        while not holds():
+            if time.monotonic() > end:
+                raise HistoryViolation(f"{SETTLE_SECONDS:g} s after the last call {otherwise}")
+            time.sleep(0.05)
+
+
+def _frees(grant: Any) -> bool:
+    return grant is not None and bool(grant.release())

@@ -1,0 +1,86 @@
+"""Events of watches, and the changes that can have caused them."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kinds import OPERATIONS
+from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, number
+
+CONTENTS: Final = ("put", "removed")
+"""Kinds of events that a call on one key causes."""
+LOSSES: Final = ("removed", "expired")
+"""Kinds of events by which a key disappears."""
+PROGRESS: Final = "progress"
+"""The event that only says up to which revision the watch is complete."""
+LISTED: Final = "listed"
+"""The event for an entry that was there before the watch."""
+EVENTS: Final = (*CONTENTS, "expired", "cleared", "deleted", LISTED, PROGRESS)
+ANY: Final = "?"
+"""The value of a change whose value is unknown."""
+
+
+class Event(NamedTuple):
+    """An event that a watch delivered."""
+
+    call: Call
+    kind: str
+    key: str
+    value: str
+    revision: int
+    partition: int
+
+    @property
+    def place(self) -> tuple[int, str]:
+        """Its place in its partition: revision and key."""
+        return self.revision, self.key
+
+    def __str__(self) -> str:
+        key = "" if self.key == "null" else f" {self.key}"
+        value = f" = {self.value}" if self.value else ""
+        return f"{self.kind}{key}{value} at revision {self.revision}"
+
+
+class Change(NamedTuple):
+    """A change that a call makes if it takes effect."""
+
+    call: Call
+    key: str
+    value: str
+    """``ABSENT``: it removes the key."""
+
+    def may_be(self, value: str) -> bool:
+        """Whether it can write this value."""
+        return self.value in (value, ANY)
+
+
+def event_of(call: Call) -> Event:
+    """The event that a call of ``next`` returned. Raises BadResult."""
+    returned = call.result
+    if not isinstance(returned, dict) or not isinstance(returned.get("kind"), str):
+        raise BadResult(call, "its result is to be an event: an object with kind, key, value and revision")
+    if returned["kind"] not in EVENTS:
+        raise BadResult(call, f"unknown kind of event {returned['kind']!r}: one of {', '.join(EVENTS)}")
+    revision = number(call, returned.get("revision"), "the revision")
+    partition = number(call, returned.get("partition", 0), "the partition")
+    value = freeze(returned.get("value")) if returned["kind"] == "put" else ABSENT
+    return Event(call, returned["kind"], freeze(returned.get("key")), value, revision, partition)
+
+
+def change_of(call: Call) -> Change | None:
+    """The change that the call makes if it takes effect; None: none, or one of all keys."""
+    is_change = not OPERATIONS[call.kind][call.op].is_query and call.op != "clear"
+    if not is_change or call.outcome == "fail":
+        return None
+    if call.result is False and (call.kind != "set" or call.op != "add"):
+        return None
+    key = freeze(None) if call.kind == "register" else freeze(call.args[0])
+    if call.op in ("remove", "pop", "unset"):
+        return Change(call, key, ABSENT)
+    if call.kind == "set":
+        return Change(call, key, freeze(None))
+    if call.op == "increment":
+        return Change(call, key, ANY if call.is_unknown else freeze(call.result))
+    values = call.args if call.kind == "register" else call.args[1:]
+    return Change(call, key, freeze(values[1 if call.op == "compare_and_set" else 0]))

@@ -1,0 +1,43 @@
+"""All kinds of objects in histories: those of ``models``, found by file, and watches."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import Final
+
+from quorate.bench.verify.checker import models
+from quorate.bench.verify.checker.calls import READS
+from quorate.bench.verify.checker.kind import Kind, Shape
+
+BY_TYPE: Final[dict[str, Kind]] = {
+    found.name: import_module(f"{models.__name__}.{found.name}").KIND
+    for found in iter_modules(models.__path__)
+}
+"""By the type's name in ``quorate.primitives.registry``."""
+KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in BY_TYPE.values()}
+"""By the name that histories use."""
+OPERATIONS: Final[dict[str, Mapping[str, Shape]]] = {
+    **{name: kind.operations for name, kind in KINDS.items()},
+    "watch": {"open": Shape(1, 2), "next": Shape(0, 0)},
+}
+"""By kind, then by name."""
+
+
+def call_error(kind: str, op: str, args: list[object], read: str | None) -> str | None:
+    """The reason why a call is invalid, or None."""
+    shapes = OPERATIONS.get(kind)
+    if shapes is None:
+        return f"unknown kind {kind!r}: one of {', '.join(OPERATIONS)}"
+    shape = shapes.get(op)
+    if shape is None:
+        return f"unknown operation {op!r} of a {kind}: one of {', '.join(shapes)}"
+    if not shape.least <= len(args) <= shape.most:
+        wanted = str(shape.least) if shape.least == shape.most else f"{shape.least} to {shape.most}"
+        return f"{kind} {op} takes {wanted} argument{'' if wanted == '1' else 's'}, not {len(args)}"
+    if read is not None and read not in READS:
+        return f"unknown read level {read!r}: one of {', '.join(READS)}"
+    if read is not None and not shape.is_query:
+        return f"{kind} {op} is no query and has no read level"
+    return None

@@ -1,0 +1,298 @@
+"""The models of an etcd key space: of one entry, and of the whole space with all its revisions.
+
+Long histories have calls about single keys. Short ones, workloads and tests use :class:`Space`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.cells import CellModel, entry, replace
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.models.kv import LEASES_AND_HISTORY, lease_info
+from quorate.bench.verify.checker.moves import BadResult, Effect, State, freeze
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel
+from quorate.primitives.types.etcd.wire import (
+    EtcdCheck,
+    EtcdDelete,
+    EtcdDeleted,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdOutcome,
+    EtcdPage,
+    EtcdPut,
+    EtcdRange,
+    EtcdRelation,
+    EtcdTarget,
+    EtcdTransaction,
+    Refusal,
+    Refused,
+)
+
+Entries = dict[bytes, EtcdEntry]
+
+
+class EntryModel(CellModel):
+    """An entry. Revision 0 stands for none."""
+
+    def __init__(self) -> None:
+        super().__init__(is_register=False)
+
+    def effect(self, call: Call) -> Effect:
+        if call.op == "replace":
+            return replace(call, call.args[1], call.args[2], absent_is=0)
+        return entry(call, call.args[1:])
+
+
+class _Chosen(NamedTuple):
+    """The steps of a transaction that will run."""
+
+    held: bool
+    steps: list[Any]
+    """In place of transactions: what is chosen of them."""
+
+    def all(self) -> Iterable[Any]:
+        """Those of transactions among the steps, too, in their order."""
+        for step in self.steps:
+            if isinstance(step, _Chosen):
+                yield from step.all()
+            else:
+                yield step
+
+
+class Space:
+    """A key space as a dict for each revision. It begins with ``entries`` at ``revision``."""
+
+    def __init__(self, entries: Iterable[EtcdEntry] = (), revision: int = 1) -> None:
+        self.revision = revision
+        self.past: Final[dict[int, Entries]] = {revision: {one.key: one for one in entries}}
+        self.oldest = 0
+        self.leases: set[int] = set()
+
+    @property
+    def entries(self) -> Entries:
+        """The present entries."""
+        return self.past[self.revision]
+
+    def transact(self, transaction: EtcdTransaction) -> EtcdOutcome:
+        """Runs a transaction that puts no key twice. Raises :class:`Refused`."""
+        chosen = self._chosen(transaction)
+        steps = [*chosen.all()]
+        for step in sorted(steps, key=lambda step: isinstance(step, EtcdRange)):  # As etcd does: last.
+            self._check(step)
+        draft = dict(self.entries)
+        outcome = self._run(chosen, draft)
+        self._advance(draft)
+        return outcome
+
+    def revoke(self, lease: int) -> None:
+        """Ends a lease, and removes its entries."""
+        self.leases.remove(lease)
+        self._advance({key: one for key, one in self.entries.items() if one.lease != lease})
+
+    def compact(self, revision: int) -> None:
+        """Forgets what was before a revision. Raises :class:`Refused`."""
+        if revision > self.revision:
+            raise Refused(Refusal.FUTURE)
+        if revision <= self.oldest:
+            raise Refused(Refusal.COMPACTED)
+        self.oldest = revision
+
+    def read(self, asked: EtcdRange) -> EtcdPage:
+        """Reads a range. Raises :class:`Refused`."""
+        self._check(asked)
+        return _read(self.past[asked.revision or self.revision], asked)
+
+    def _advance(self, draft: Entries) -> None:
+        if draft != self.entries:
+            self.revision += 1
+            self.past[self.revision] = draft
+
+    def _chosen(self, transaction: EtcdTransaction) -> _Chosen:
+        held = all(_holds(self.entries, check) for check in transaction.checks)
+        steps = transaction.then if held else transaction.otherwise
+        return _Chosen(
+            held, [self._chosen(step) if isinstance(step, EtcdTransaction) else step for step in steps]
+        )
+
+    def _check(self, step: Any) -> None:
+        if isinstance(step, EtcdPut):
+            if step.flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE) and step.key not in self.entries:
+                raise Refused(Refusal.KEY_NOT_FOUND)
+            if step.lease and step.lease not in self.leases:
+                raise Refused(Refusal.LEASE_NOT_FOUND)
+        elif isinstance(step, EtcdRange) and step.revision:
+            if step.revision > self.revision:
+                raise Refused(Refusal.FUTURE)
+            if step.revision < self.oldest:
+                raise Refused(Refusal.COMPACTED)
+
+    def _run(self, chosen: _Chosen, draft: Entries) -> EtcdOutcome:
+        results: list[Any] = []
+        for step in chosen.steps:
+            if isinstance(step, EtcdPut):
+                old = draft.get(step.key)
+                draft[step.key] = self._made(step, old)
+                results.append(old if step.flags & EtcdFlag.PREVIOUS else None)
+            elif isinstance(step, EtcdDelete):
+                gone = _within(draft, step.key, step.range_end)
+                for one in gone:
+                    del draft[one.key]
+                shown = tuple(gone) if step.flags & EtcdFlag.PREVIOUS else ()
+                results.append(EtcdDeleted(len(gone), shown))
+            elif isinstance(step, EtcdRange):
+                results.append(_read(self.past[step.revision] if step.revision else draft, step))
+            else:
+                results.append(self._run(step, draft))
+        return EtcdOutcome(chosen.held, tuple(results))
+
+    def _made(self, step: EtcdPut, old: EtcdEntry | None) -> EtcdEntry:
+        now = self.revision + 1
+        if old is None:
+            return EtcdEntry(step.key, step.value, now, now, 1, step.lease)
+        value = old.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
+        lease = old.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
+        return EtcdEntry(step.key, value, now, old.create_revision, old.version + 1, lease)
+
+
+def _within(entries: Entries, key: bytes, range_end: bytes) -> list[EtcdEntry]:
+    if not range_end:
+        return [entries[key]] if key in entries else []
+    return [
+        entries[one] for one in sorted(entries) if key <= one and (range_end == b"\x00" or one < range_end)
+    ]
+
+
+def _holds(entries: Entries, check: EtcdCheck) -> bool:
+    found = _within(entries, check.key, check.range_end)
+    if not found and check.target == EtcdTarget.VALUE:
+        return False
+    return all(_relates(check, one) for one in found or [EtcdEntry(b"", b"", 0, 0, 0, 0)])
+
+
+def _relates(check: EtcdCheck, found: EtcdEntry) -> bool:
+    own: Any = {
+        EtcdTarget.VERSION: found.version, EtcdTarget.CREATE: found.create_revision,
+        EtcdTarget.MOD: found.mod_revision, EtcdTarget.VALUE: found.value, EtcdTarget.LEASE: found.lease,
+    }[check.target]
+    given: Any = check.value if check.target == EtcdTarget.VALUE else check.number
+    return bool({
+        EtcdRelation.EQUAL: own == given, EtcdRelation.NOT_EQUAL: own != given,
+        EtcdRelation.GREATER: own > given, EtcdRelation.LESS: own < given,
+    }[check.relation])
+
+
+def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
+    there = _within(entries, asked.key, asked.range_end)
+    if asked.flags & EtcdFlag.COUNT_ONLY:
+        return EtcdPage((), len(there), True, b"")
+    found = [
+        one for one in there
+        if one.mod_revision >= asked.min_mod and one.create_revision >= asked.min_create
+        and one.mod_revision <= (asked.max_mod or one.mod_revision)
+        and one.create_revision <= (asked.max_create or one.create_revision)
+    ]
+    if asked.flags & EtcdFlag.REVERSE:
+        found.reverse()
+    if asked.flags & EtcdFlag.KEYS_ONLY:
+        found = [one._replace(value=b"") for one in found]
+    shown = found[: asked.limit] if asked.limit and asked.range_end else found
+    return EtcdPage(tuple(shown), len(there), True, shown[-1].key if len(shown) < len(found) else b"")
+
+
+# --- Histories of the whole space ---------------------------------------------------------------------
+
+_STEPS: Final = {frozenset(step._fields): step for step in (EtcdCheck, EtcdPut, EtcdDelete, EtcdRange)}
+_SHOWN_MAX: Final = 8
+
+
+class _SpaceModel(PlainModel):
+    def show(self, state: State) -> str:
+        past = dict(state[0]).get("past", ((),))
+        return f"at revision {len(past)} with {len(past[-1])} entries: {sorted(past[-1])[:_SHOWN_MAX]}"
+
+
+def _execute(held: dict[str, Any], call: Call) -> Any:
+    """Executes a call on a key space that was new when the history began, and whose leases outlast it."""
+    past, ttls = held.get("past", (frozenset(),)), dict(held.get("leases", ()))
+    space = Space(past[-1], len(past))
+    space.oldest, space.leases = held.get("oldest", 0), set(ttls)
+    try:
+        is_query = call.op in _PLAIN and _PLAIN[call.op].is_query
+        result = _query(space, ttls, past, call) if is_query else _command(space, ttls, call)
+    except Refused as refused:
+        return "compacted" if refused.text == Refusal.COMPACTED else "refused"
+    except (KeyError, TypeError, AttributeError) as error:
+        raise BadResult(call, "the plain model does not know these checks or steps") from error
+    if space.revision > len(past):
+        past = (*past, frozenset(space.entries.values()))
+    held.update(past=past, oldest=space.oldest, leases=frozenset(ttls.items()))
+    return result
+
+
+def _command(space: Space, ttls: dict[int, int], call: Call) -> Any:
+    match call.op, call.args:
+        case "transact", parts:
+            steps: list[Any] = [tuple(_STEPS[frozenset(one)](**one) for one in part) for part in parts]
+            outcome = space.transact(EtcdTransaction(*steps))
+            return {"revision": space.revision, **outcome._asdict()}
+        case "compact", [int(revision)]:
+            space.compact(revision)
+            return None
+        case "grant", [int(ttl), int(lease)] if lease:
+            ttls.setdefault(lease, ttl)
+            return "refused" if lease in space.leases else lease
+        case "renew", [int(lease)]:
+            return lease in ttls
+        case "revoke", [int(lease)]:
+            if lease in ttls:
+                space.revoke(lease)
+            return ttls.pop(lease, None) is not None
+    raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+
+
+def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry], ...], call: Call) -> Any:
+    match call.op, call.args:
+        case "history", _:
+            return {"oldest": space.oldest, "latest": space.revision}
+        case "leases", _:
+            return sorted(ttls)
+        case "lease", [int(lease)]:
+            return lease_info(call, ttls.get(lease))
+        case "lease_keys", [int(lease)]:
+            return sorted(one.key for one in past[-1] if one.lease == lease)
+        case "range" | "size" | "change", [int() | None as given]:
+            revision = given or space.revision
+            if not space.oldest <= revision <= space.revision:
+                return "compacted" if revision < space.oldest else "refused"
+            then = past[revision - 1]
+            if call.op != "change":
+                return len(then) if call.op == "size" else sorted(then)
+            puts = [freeze([revision, one.key, one]) for one in then if one.mod_revision == revision]
+            return ANY if freeze(call.result) in puts else REFUSED
+    raise BadResult(call, "its argument must be an integer")
+
+
+_PLAIN: Final = {
+    **LEASES_AND_HISTORY, "grant": Shape(2, 2), "transact": Shape(2, 3), "range": Shape(1, 1, True),
+    "size": Shape(1, 1, True), "change": Shape(1, 1, True),
+}
+
+KIND: Final = Kind(
+    name="etcd",
+    operations={
+        "get": Shape(1, 1, True),
+        "put": Shape(2, 2),
+        "put_if_absent": Shape(2, 2),
+        "replace": Shape(3, 3),
+        "remove": Shape(1, 2),
+        **_PLAIN,
+    },
+    model=lambda calls: EntryModel(),
+    key_model=EntryModel,
+    revisions=frozenset({"put"}),
+    plain=frozenset(_PLAIN),
+    plain_model=_SpaceModel(_execute),
+)

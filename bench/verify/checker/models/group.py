@@ -1,0 +1,187 @@
+"""The model of a group of clients: for each id a lock, whose holder is the member."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.models.lock import FREE, LockModel
+from quorate.bench.verify.checker.moves import Effect, Model, State, States, Step, freeze, number
+from quorate.bench.verify.checker.plain import ANY, REFUSED
+from quorate.bench.verify.checker.staged import StagedModel, shown, token_of, unknown
+
+_AS_LOCK: Final = {"join": "acquire", "try_join": "try_acquire", "member": "holder"}
+"""Calls on a member, by the names that a lock has for them."""
+
+
+class GroupModel(Model):
+    """One member at a time for each id, with growing tokens. A state is (id, state of its lock) for each id
+    that was a member. Histories have only members without a grace period."""
+
+    initial: State = ()
+
+    def __init__(self, calls: Iterable[Call]) -> None:
+        listed = list(calls)
+        self._ids: Final = {
+            call.result: freeze(call.args[0])
+            for call in listed
+            if call.op in ("join", "try_join") and call.outcome == "ok" and type(call.result) is int
+        }
+        """By token."""
+        by_id: dict[str, list[Call]] = {}
+        for call in listed:
+            by_id.setdefault(self._id(call), []).append(_as_lock(call))
+        self._locks: Final = {id: LockModel(calls) for id, calls in by_id.items()}
+
+    def effect(self, call: Call) -> Effect:
+        id = self._id(call)
+        effect = self._locks[id].effect(_as_lock(call))
+        return effect._replace(step=_within(id, effect.step))
+
+    def show(self, state: State) -> str:
+        return ", ".join(f"{id}: {self._locks[id].show(lock)}" for id, lock in state) or "no members"
+
+    def _id(self, call: Call) -> str:
+        if call.op in _AS_LOCK:
+            return freeze(call.args[0])
+        return self._ids.get(number(call, call.args[0], "the token"), "")
+
+
+def _as_lock(call: Call) -> Call:
+    """The call as one on a lock."""
+    found = Call(
+        call.process, call.start_us, call.kind, call.name, _AS_LOCK.get(call.op, call.op),
+        [] if call.op in _AS_LOCK else call.args, call.read, call.extra, call.line,
+    )
+    found.end_line, found.end_us, found.outcome = call.end_line, call.end_us, call.outcome
+    found.result, found.error, found.position = call.result, call.error, call.position
+    return found
+
+
+def _within(id: str, change: Step) -> Step:
+    """Applies a lock's step to the lock of ``id``."""
+
+    def step(state: State) -> States:
+        locks = dict(state)
+        return tuple(
+            tuple(sorted({**locks, id: after}.items())) for after in change(locks.get(id, FREE))
+        )
+
+    return step
+
+
+class MessagesModel(StagedModel):
+    """Members and their messages, which have different values. Grace periods outlast the history.
+
+    A message has the ``line`` of its sender's call, the member it is sent ``to`` (None: any), and once it is
+    ``taken``, the receiver's token and line.
+    """
+
+    EMPTY: ClassVar = {"members": {}, "messages": [], "replies": {}}
+    WAITS = ("send", "send_any")
+    HOLDS = (*WAITS, "try_join", "receive", "release")
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        key = freeze(args[0]) if args and call.op != "send_any" else None
+        found = it.members.get(key)
+        match call.op, args:
+            case "try_join", [id, *more]:
+                if found and not found["is_lost"]:
+                    return None
+                metadata, grace = [*more, None, None][:2]
+                it.members[key] = {
+                    "id": id, "metadata": metadata, "token": token_of(call), "is_lost": False, "grace": grace,
+                }
+                return token_of(call)
+            case "member", _:
+                return found and _listed(found)
+            case "members", _:
+                return [_listed(member) for _, member in sorted(it.members.items())]
+            case "forget", _:
+                return bool(found) and found["is_lost"] and self._end(it, found, is_lost=False)
+            case "send" | "send_any", _ if arrives:
+                if found or key is None:
+                    it.messages.append({"line": call.line, "to": key, "value": args[-1], "taken": []})
+                return ANY
+            case "send" | "send_any", _:
+                waits = any(one["line"] == call.line for one in it.messages)
+                return REFUSED if waits else it.replies.pop(str(call.line), None)
+            case "release" | "expire" | "update" | "receive" | "acknowledge", [token, *more]:
+                member = self._present(it, token)
+                return member is not None and self._as_member(it, call, member, more)
+        raise unknown(call)
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        it.messages = [one for one in it.messages if one["line"] != call.line]
+        for one in it.messages:
+            if one["taken"][1:] == [call.line]:
+                one["taken"] = []
+        if member := self._present(it, call.args[0] if call.op == "release" else token_of(call)):
+            self._end(it, member, is_lost=is_lost)
+
+    def _present(self, it: SimpleNamespace, token: int) -> dict[str, Any] | None:
+        present = (one for one in it.members.values() if not one["is_lost"])
+        return next((one for one in present if one["token"] == token), None)
+
+    def _as_member(self, it: SimpleNamespace, call: Call, member: dict[str, Any], args: list[Any]) -> Any:
+        match call.op, args:
+            case "release" | "expire", _:
+                return self._end(it, member, is_lost=call.op == "expire")
+            case "update", [metadata]:
+                member["metadata"] = metadata
+                return None
+            case "receive", _:
+                for to in (freeze(member["id"]), None):
+                    for one in it.messages:
+                        if one["to"] == to and not one["taken"]:
+                            one["taken"] = [member["token"], call.line]
+                            return {"value": one["value"]}
+                return REFUSED
+            case "acknowledge", [{"value": value}, reply]:
+                for one in it.messages:
+                    if one["value"] == value and one["taken"][:1] == [member["token"]]:
+                        it.messages.remove(one)
+                        it.replies[str(one["line"])] = {"id": member["id"], "value": reply}
+                        return True
+                return False
+        raise unknown(call)
+
+    def _end(self, it: SimpleNamespace, member: dict[str, Any], *, is_lost: bool) -> bool:
+        for one in it.messages:
+            if one["taken"][:1] == [member["token"]]:
+                one["taken"] = []
+        member["is_lost"] = True
+        if not (is_lost and member["grace"]):
+            key = freeze(member["id"])
+            del it.members[key]
+            it.messages = [one for one in it.messages if one["to"] != key]
+        return True
+
+
+def _listed(member: dict[str, Any]) -> dict[str, Any]:
+    return {"token": shown(member["token"]), **{name: member[name] for name in ("id", "metadata", "is_lost")}}
+
+
+_PLAIN: Final = {
+    "members": Shape(0, 0, True), "forget": Shape(1, 1), "update": Shape(2, 2), "send": Shape(2, 2),
+    "send_any": Shape(1, 1), "receive": Shape(1, 1), "acknowledge": Shape(3, 3),
+}
+
+KIND: Final = Kind(
+    name="group",
+    operations={
+        "join": Shape(1, 2),
+        "try_join": Shape(1, 3),
+        "release": Shape(1, 1),
+        "member": Shape(1, 1, True),
+        "expire": Shape(1, 1),
+        **_PLAIN,
+    },
+    model=GroupModel,
+    grants=frozenset({"join", "try_join"}),
+    plain=frozenset(_PLAIN),
+    plain_model=MessagesModel(),
+)

@@ -1,0 +1,169 @@
+"""The model of a list."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import (
+    Effect,
+    Model,
+    Move,
+    State,
+    Step,
+    freeze,
+    frozen_list,
+    number,
+    require,
+    revised,
+    revision,
+    truth,
+)
+
+
+class ListModel(Model):
+    """A state is (elements, revision). No change is lazy, since it may move other elements."""
+
+    initial: State = ((), 0)
+
+    def effect(self, call: Call) -> Effect:
+        query = _list_query(call)
+        if query is not None:
+            return Effect(query, changes=False)
+        return Effect(revised(_list_change(call), _list_revision(call)), lazy=False)
+
+    def arrange(self, moves: list[Move]) -> list[Move]:
+        require(moves, _given, _seen)
+        return moves
+
+    def show(self, state: State) -> str:
+        return "[" + ", ".join(state[0]) + "]"
+
+
+def _list_revision(call: Call) -> int | None:
+    return revision(call, result=call.op in ("append", "insert", "set"))
+
+
+def _list_query(call: Call) -> Step | None:
+    args = call.args
+    match call.op:
+        case "get":
+            at, returned = number(call, args[0], "the index"), freeze(call.result)
+            return _shows(lambda held: _has(held, at) and held[at] == returned)
+        case "index":
+            value, start = freeze(args[0]), number(call, args[1], "the start") if args[1:] else 0
+            at_or_none = None if call.result is None else number(call, call.result)
+            return _shows(lambda held: _find(held, value, start) == at_or_none)
+        case "size":
+            size = number(call, call.result)
+            return _shows(lambda held: len(held) == size)
+        case "slice":
+            shown = frozen_list(call, call.result)
+            begin = number(call, args[0], "the start") if args else 0
+            end = None if len(args) < 2 or args[1] is None else number(call, args[1], "the end")
+            return _shows(lambda held: held[begin:end] == shown)
+        case "remove" if not call.is_unknown and not truth(call):
+            gone = freeze(args[0])
+            return _shows(lambda held: gone not in held)
+        case _:
+            return None
+
+
+def _shows(is_true: Callable[[tuple[str, ...]], bool]) -> Step:
+    return lambda state: (state,) if is_true(state[0]) else ()
+
+
+def _has(held: tuple[str, ...], at: int) -> bool:
+    return -len(held) <= at < len(held)
+
+
+def _find(held: tuple[str, ...], value: str, start: int) -> int | None:
+    return held.index(value, start) if value in held[start:] else None
+
+
+def _list_change(call: Call) -> Callable[[tuple[str, ...]], tuple[str, ...] | None]:
+    args = call.args
+    match call.op:
+        case "append":
+            added: tuple[str, ...] = (freeze(args[0]),)
+            return lambda held: held + added
+        case "extend":
+            extended = frozen_list(call, args[0], "what is appended")
+            return lambda held: held + extended
+        case "insert":
+            at, inserted = number(call, args[0], "the index"), freeze(args[1])
+            return lambda held: (*held[:at], inserted, *held[at:])
+        case "set":
+            place, value = number(call, args[0], "the index"), freeze(args[1])
+            return lambda held: _set(held, place, value)
+        case "pop":
+            index = number(call, args[0], "the index") if args else -1
+            returned = None if call.is_unknown else freeze(call.result)
+            return lambda held: _pop(held, index, returned)
+        case "remove":
+            gone = freeze(args[0])
+            return lambda held: _pop(held, held.index(gone), gone) if gone in held else None
+        case _:
+            return lambda held: ()
+
+
+def _set(held: tuple[str, ...], at: int, value: str) -> tuple[str, ...] | None:
+    if not _has(held, at):
+        return None
+    at %= len(held)
+    return (*held[:at], value, *held[at + 1 :])
+
+
+def _pop(held: tuple[str, ...], at: int, returned: str | None) -> tuple[str, ...] | None:
+    if not _has(held, at) or (returned is not None and held[at] != returned):
+        return None
+    at %= len(held)
+    return (*held[:at], *held[at + 1 :])
+
+
+def _given(call: Call) -> list[str]:
+    match call.op:
+        case "append":
+            return [freeze(call.args[0])]
+        case "insert" | "set":
+            return [freeze(call.args[1])]
+        case "extend":
+            return list(frozen_list(call, call.args[0], "what is appended"))
+        case _:
+            return []
+
+
+def _seen(call: Call) -> list[str]:
+    match call.op:
+        case "get" | "pop":
+            return [freeze(call.result)]
+        case "slice":
+            return list(frozen_list(call, call.result))
+        case "index" if call.result is not None:
+            return [freeze(call.args[0])]
+        case "remove" if call.result is True:
+            return [freeze(call.args[0])]
+        case _:
+            return []
+
+
+KIND: Final = Kind(
+    name="list",
+    operations={
+        "append": Shape(1, 1),
+        "insert": Shape(2, 2),
+        "extend": Shape(1, 1),
+        "get": Shape(1, 1, True),
+        "set": Shape(2, 2),
+        "pop": Shape(0, 1),
+        "remove": Shape(1, 1),
+        "index": Shape(1, 2, True),
+        "size": Shape(0, 0, True),
+        "slice": Shape(0, 2, True),
+        "clear": Shape(0, 0),
+    },
+    model=lambda calls: ListModel(),
+    revisions=frozenset({"append", "insert", "set"}),
+)

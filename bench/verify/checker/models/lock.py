@@ -1,0 +1,220 @@
+"""The model of locks and elections."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, Step, number, truth
+from quorate.bench.verify.checker.plain import ANY, REFUSED
+from quorate.bench.verify.checker.staged import StagedModel, shown, token_of, unknown
+
+FREE: Final = (0, 0, False)
+_UNKNOWN: Final = 0
+
+
+class LockModel(Model):
+    """One holder at a time, with growing tokens. A state is (token, last token, loose).
+
+    ``loose``: the grant belongs to a call of unknown outcome. It may end by itself at any time, and its token
+    is 0 until another call reveals it. A known grant ends by its release, or after a call ``expire``, which
+    says from when on its lease may be lost.
+    """
+
+    initial: State = FREE
+
+    def __init__(self, calls: Iterable[Call]) -> None:
+        listed = list(calls)
+        self._expiries: Final[dict[int, int]] = {}
+        """By token, the line after which its lease may be lost."""
+        for call in listed:
+            if call.op == "expire":
+                token = number(call, call.args[0], "the token")
+                self._expiries[token] = min(call.line, self._expiries.get(token, call.line))
+        self._waits: Final = [call for call in listed if call.op in ("acquire", "campaign")]
+
+    def effect(self, call: Call) -> Effect:
+        match call.op:
+            case "acquire" | "try_acquire" | "campaign":
+                return self._acquire(call)
+            case "release" | "resign":
+                return self._release(call)
+            case "expire":
+                return Effect(_ends(number(call, call.args[0], "the token")))
+            case _:
+                return Effect(_names_holder(None if call.result is None else _token(call, call.result)))
+
+    def show(self, state: State) -> str:
+        token, last, loose = state
+        if loose:
+            return "held, perhaps, by a call of unknown outcome"
+        return f"held with token {token}" if token else f"free, the last token {last}"
+
+    def _acquire(self, call: Call) -> Effect:
+        if call.is_unknown:
+            return Effect(lambda state: tuple((_UNKNOWN, free[1], True) for free in _free(state)))
+        if call.result is None and call.op == "try_acquire":
+            if self._is_crowded(call):
+                return Effect(lambda state: (state,))
+            return Effect(lambda state: (state,) if state[0] or state[2] else ())
+        token = _token(call, call.result)
+
+        def step(state: State) -> States:
+            return tuple((token, token, False) for free in _free(state) if token > free[1])
+
+        return Effect(step)
+
+    def _is_crowded(self, call: Call) -> bool:
+        """Whether another call may have been queued during this one. Then a lock that comes free is passed on
+        to that call."""
+        return any(
+            one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
+            for one in self._waits
+        )
+
+    def _release(self, call: Call) -> Effect:
+        token = number(call, call.args[0], "the token")
+        if call.is_unknown:
+            return Effect(_ends(token))
+        if truth(call):
+            return Effect(_released(token))
+        # A client that finds its lease lost does not ask the cluster, where the grant may still exist.
+        if self._expiries.get(token, call.end_line or 0) < (call.end_line or 0):
+            return Effect(lambda state: (state,))
+        return Effect(lambda state: (state,) if state[0] != token else ())
+
+
+def _free(state: State) -> States:
+    """The state, if the lock is free or may have come free by itself."""
+    if state[2]:
+        return ((0, state[1], False),)
+    return () if state[0] else (state,)
+
+
+def _ends(token: int) -> Step:
+    return lambda state: ((0, state[1], False),) if state[0] == token else ()
+
+
+def _released(token: int) -> Step:
+    """The holder released it. If the present token is unknown, it may be this one."""
+
+    def step(state: State) -> States:
+        held, last, loose = state
+        if held == _UNKNOWN and loose:
+            return ((0, token, False),) if token > last else ()
+        return ((0, last, False),) if held == token else ()
+
+    return step
+
+
+def _token(call: Call, result: Any) -> int:
+    """The token in a result: itself, or under ``token`` or ``term``."""
+    if isinstance(result, dict):
+        result = result.get("token", result.get("term"))
+    token = number(call, result, "the token")
+    if token < 1:
+        raise BadResult(call, "a token must be above 0")
+    return token
+
+
+def _names_holder(token: int | None) -> Step:
+    if token is None:
+        return lambda state: tuple(_free(state))
+
+    def step(state: State) -> States:
+        held, last, loose = state
+        if held == _UNKNOWN and loose:
+            return ((token, token, True),) if token > last else ()
+        return (state,) if held == token else ()
+
+    return step
+
+
+class LineModel(StagedModel):
+    """A holder and the calls that wait in line, each as [token, data]. Candidates have different data."""
+
+    EMPTY: ClassVar = {"holder": None, "line": [], "last": 0}
+    WAITS = ("acquire", "campaign")
+    HOLDS = (*WAITS, "attend")
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        match call.op, args:
+            case "acquire" | "campaign", _:
+                me = [token_of(call), args[0] if args else None]
+                if not arrives:
+                    return self._serve(it, call, me)
+                it.line.append(me)
+                return ANY
+            case "release" | "resign" | "expire", [token]:
+                return self._end(it, token)
+            case "attend", [token]:
+                return True if it.holder and it.holder[0] == token else ANY
+            case "holder", _:
+                return it.holder and {"token": shown(it.holder[0])}
+            case "waiting", _:
+                return len(it.line)
+            case "leadership", _:
+                return {
+                    "leader": it.holder and {"data": it.holder[1]},
+                    "term": shown(it.holder[0]) if it.holder else 0,
+                    "candidates": [{"data": data} for _, data in it.line],
+                }
+            case "anoint" | "promote" | "demote" | "evict", [{"data": data}]:
+                return self._move(it, call.op, data)
+        raise unknown(call)
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        token = call.args[0] if call.op == "attend" else token_of(call)
+        it.line = [one for one in it.line if one[0] != token]
+        self._end(it, token)
+
+    def _serve(self, it: SimpleNamespace, call: Call, me: list[Any]) -> Any:
+        if not call.is_unknown and call.result is None:  # It was evicted.
+            return REFUSED if me in (it.holder, *it.line) else None
+        if it.holder is None and it.line[:1] == [me]:
+            it.holder = it.line.pop(0)
+        if it.holder != me or 0 <= me[0] <= it.last:
+            return REFUSED
+        it.last = max(it.last, me[0])
+        return ANY
+
+    def _end(self, it: SimpleNamespace, token: int) -> bool:
+        if it.holder is None or it.holder[0] != token:
+            return False
+        it.holder = None
+        return True
+
+    def _move(self, it: SimpleNamespace, op: str, data: Any) -> bool:
+        if it.holder and it.holder[1] == data:
+            return op in ("anoint", "promote") or self._end(it, it.holder[0])
+        found = next((one for one in it.line if one[1] == data), None)
+        if found is None:
+            return False
+        it.line.remove(found)
+        if op == "anoint":
+            it.holder = found
+        elif op != "evict":
+            it.line.insert(0 if op == "promote" else len(it.line), found)
+        return True
+
+
+_PLAIN: Final = {"waiting": Shape(0, 0, True)}
+
+KIND: Final = Kind(
+    name="lock",
+    operations={
+        "acquire": Shape(0, 0),
+        "try_acquire": Shape(0, 0),
+        "release": Shape(1, 1),
+        "holder": Shape(0, 0, True),
+        "expire": Shape(1, 1),
+        **_PLAIN,
+    },
+    model=LockModel,
+    grants=frozenset({"acquire", "try_acquire"}),
+    plain=frozenset(_PLAIN),
+    plain_model=LineModel(),
+)

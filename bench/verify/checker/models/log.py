@@ -1,0 +1,107 @@
+"""The model of a log: each index by itself."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import (
+    ABSENT,
+    BadResult,
+    Effect,
+    Model,
+    State,
+    States,
+    freeze,
+    frozen_list,
+    looks,
+    number,
+)
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel
+
+
+class EntryModel(Model):
+    """The entry at an index, which is written once and never changes. The state is its frozen value.
+
+    An entry whose append is of unknown outcome begins with the first call that returns it.
+    """
+
+    initial: State = ABSENT
+
+    def effect(self, call: Call) -> Effect:
+        if call.op == "append":
+            appended = freeze(call.args[0])
+            return Effect(lambda state: (appended,) if state == ABSENT else ())
+        if call.result is None:
+            return looks(lambda state: state == ABSENT)
+        if not isinstance(call.result, dict) or "value" not in call.result:
+            raise BadResult(call, "its result must be null or an object with a value")
+        returned = freeze(call.result["value"])
+
+        def step(state: State) -> States:
+            return (returned,) if state in (ABSENT, returned) else ()
+
+        return Effect(step)
+
+    def show(self, state: State) -> str:
+        return str(state) or "no entry"
+
+
+def _index(call: Call) -> Any:
+    """The index that a call is about; None if no caller learned it."""
+    if call.op != "append":
+        return call.args[0]
+    return None if call.is_unknown else number(call, call.result)
+
+
+def _execute(held: dict[str, Any], call: Call) -> Any:
+    """Executes a call on the entries of a log and the positions of its consumers."""
+    values = held.setdefault("values", ())
+    first, end = held.setdefault("first", 0), len(values)
+    saved = dict(held.get("saved", ()))
+    result: Any = ANY
+    match call.op, call.args:
+        case "append", [value]:
+            held["values"], result = (*values, freeze(value)), end
+        case "retain", [entries]:
+            held["most"] = None if entries is None else number(call, entries, "the limit")
+        case "listed", _:
+            result = [[index, json.loads(values[index])] for index in range(first, end)]
+        case "trim", [before]:
+            held["first"] = max(first, min(end, number(call, before, "the index")))
+        case "size", _:
+            result = end - first
+        case "save", [consumer, index]:
+            saved[freeze(consumer)] = max(saved.get(freeze(consumer), 0), number(call, index, "the index"))
+        case "saved", [consumer]:
+            result = saved.get(freeze(consumer))
+        case "forget", [consumer]:
+            result = saved.pop(freeze(consumer), None) is not None
+        case "consumers", _:
+            pairs = sorted(f"[{consumer},{index}]" for consumer, index in saved.items())
+            result = ANY if sorted(frozen_list(call, call.result)) == pairs else REFUSED
+        case _:
+            raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    if held.get("most"):
+        held["first"] = max(held["first"], len(held["values"]) - held["most"])
+    held["saved"] = tuple(sorted(saved.items()))
+    return result
+
+
+_PLAIN: Final = {
+    "trim": Shape(1, 1), "size": Shape(0, 0, True), "save": Shape(2, 2), "saved": Shape(1, 1, True),
+    "forget": Shape(1, 1), "consumers": Shape(0, 0, True), "retain": Shape(1, 1),
+    "listed": Shape(0, 0, True),
+}
+
+KIND: Final = Kind(
+    name="log",
+    operations={"append": Shape(1, 1), "get": Shape(1, 1, True), **_PLAIN},
+    model=lambda calls: EntryModel(),
+    key_model=EntryModel,
+    key=_index,
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(_execute),
+)

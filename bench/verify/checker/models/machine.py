@@ -1,0 +1,34 @@
+"""The model of the state machine ``Tally``; see ``bench/verify/workloads/machine.py``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import Effect, Model, State, States, looks, number
+
+
+class TallyModel(Model):
+    """A sum."""
+
+    initial: State = 0
+
+    def effect(self, call: Call) -> Effect:
+        if call.op == "ask":
+            returned = number(call, call.result or 0)
+            return looks(lambda total: total == returned)
+        added = number(call, call.args[1], "what is added")
+
+        def step(total: State) -> States:
+            after = total + added
+            return (after,) if call.is_unknown or after == call.result else ()
+
+        return Effect(step)
+
+
+KIND: Final = Kind(
+    name="machine",
+    operations={"ask": Shape(1, 1, True), "call": Shape(2, 2)},
+    model=lambda calls: TallyModel(),
+)

@@ -1,0 +1,179 @@
+"""The models of a multimap: of one key, and of all together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import (
+    Effect,
+    Model,
+    Move,
+    State,
+    States,
+    freeze,
+    frozen_list,
+    lists,
+    looks,
+    number,
+    require,
+    revised,
+    revision,
+    truth,
+)
+
+Values = tuple[str, ...]
+
+
+class ValuesModel(Model):
+    """One key. A state is (values in their order, revision). Only a removal is lazy: the others affect the
+    order of later values."""
+
+    initial: State = ((), 0)
+
+    def effect(self, call: Call) -> Effect:
+        condition = _condition(call)
+        if condition is not None:
+            return looks(lambda state: condition(state[0]))
+        return Effect(revised(_change(call), revision(call)), lazy=call.op == "remove")
+
+    def arrange(self, moves: list[Move]) -> list[Move]:
+        require(moves, _given, _seen)
+        return moves
+
+    def shown_order(self, moves: Sequence[Move]) -> Sequence[Move]:
+        """The longest known list has its values in the order of their puts, as far as each was put once."""
+        putters: dict[str, list[Move]] = {}
+        for move in moves:
+            for value in _given(move.call):
+                putters.setdefault(value, []).append(move)
+        shown = max((_seen(move.call) for move in moves if move.call.op == "get"), key=len, default=[])
+        only = [putters[value][0] for value in shown if len(putters.get(value, ())) == 1]
+        return [move for move in only if move.call.op == "put"]
+
+    def show(self, state: State) -> str:
+        return "[" + ", ".join(state[0]) + "]"
+
+
+class WholeMultimapModel(Model):
+    """A state is (keys with their values, revision)."""
+
+    initial: State = (frozenset(), 0)
+
+    def effect(self, call: Call) -> Effect:
+        match call.op:
+            case "size":
+                size = number(call, call.result)
+                return looks(lambda state: sum([len(values) for _, values in state[0]]) == size)
+            case "key_count":
+                count = number(call, call.result)
+                return looks(lambda state: len(state[0]) == count)
+            case "keys":
+                return lists(call, lambda held: (key for key, _ in held))
+            case "items":
+                return lists(call, lambda held: (f"[{key},{one}]" for key, values in held for one in values))
+            case "clear":
+                return Effect(revised(lambda held: frozenset(), revision(call)), lazy=False)
+        key = freeze(call.args[0])
+        condition = _condition(call)
+        if condition is not None:
+            return looks(lambda state: condition(dict(state[0]).get(key, ())))
+        change = _change(call)
+
+        def step(state: State) -> States:
+            held = dict(state[0])
+            after = change(held.pop(key, ()))
+            if after is None:
+                return ()
+            if after:
+                held[key] = after
+            return tuple(revised(lambda _: frozenset(held.items()), revision(call))(state))
+
+        return Effect(step, lazy=False)
+
+    def show(self, state: State) -> str:
+        return "{" + ", ".join(f"{key}: [{', '.join(values)}]" for key, values in sorted(state[0])) + "}"
+
+
+def _given(call: Call) -> list[str]:
+    """The values that a call may have added."""
+    match call.op:
+        case "put" if call.is_unknown or truth(call):
+            return [freeze(call.args[1])]
+        case "replace_values":
+            return list(frozen_list(call, call.args[1], "the values"))
+    return []
+
+
+def _seen(call: Call) -> list[str]:
+    """The values that a known call has found."""
+    match call.op:
+        case "get":
+            return list(frozen_list(call, call.result))
+        case "contains" if truth(call):
+            return [freeze(call.args[1])]
+        case "put" | "remove" if truth(call) is (call.op == "remove"):
+            return [freeze(call.args[1])]
+    return []
+
+
+def _condition(call: Call) -> Callable[[Values], bool] | None:
+    """What a call that changed nothing tells of its key's values; None for a change."""
+    match call.op:
+        case "get":
+            returned = frozen_list(call, call.result)
+            return lambda held: held == returned
+        case "count":
+            count = number(call, call.result)
+            return lambda held: len(held) == count
+        case "contains_key":
+            has_any = truth(call)
+            return lambda held: bool(held) == has_any
+        case "contains":
+            value, there = freeze(call.args[1]), truth(call)
+            return lambda held: (value in held) == there
+        case "put" | "remove" if not call.is_unknown and not truth(call):
+            value, was_put = freeze(call.args[1]), call.op == "put"
+            return lambda held: (value in held) == was_put
+    return None
+
+
+def _change(call: Call) -> Callable[[Values], Values | None]:
+    """Turns a key's values into those after the call; gives None if the call cannot have returned its result
+    there."""
+    match call.op:
+        case "put":
+            added = freeze(call.args[1])
+            return lambda held: None if added in held else (*held, added)
+        case "remove":
+            gone = freeze(call.args[1])
+            return lambda held: tuple(one for one in held if one != gone) if gone in held else None
+    returned = None if call.is_unknown else number(call, call.result)
+    given = frozen_list(call, call.args[1], "the values") if call.op == "replace_values" else ()
+    distinct = tuple(dict.fromkeys(given))
+    return lambda held: distinct if returned in (None, len(held)) else None
+
+
+KIND: Final = Kind(
+    name="multimap",
+    operations={
+        "get": Shape(1, 1, True),
+        "count": Shape(1, 1, True),
+        "contains": Shape(2, 2, True),
+        "contains_key": Shape(1, 1, True),
+        "put": Shape(2, 2),
+        "remove": Shape(2, 2),
+        "remove_all": Shape(1, 1),
+        "replace_values": Shape(2, 2),
+        "size": Shape(0, 0, True),
+        "key_count": Shape(0, 0, True),
+        "clear": Shape(0, 0),
+        "keys": Shape(0, 0, True),
+        "items": Shape(0, 0, True),
+    },
+    model=lambda calls: WholeMultimapModel(),
+    key_model=ValuesModel,
+    whole=frozenset({"size", "key_count", "clear", "keys", "items"}),
+)

@@ -1,0 +1,267 @@
+"""The model of a queue, which delivers each element at most once.
+
+An unknown call that takes an element may keep it, or put it back to its place at any later time: until then
+the element is in limbo. A state is (elements, limbo, next number, revision). An element is its number in the
+order of offers, and its value.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import combinations
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import (
+    NULL,
+    Effect,
+    Model,
+    Move,
+    State,
+    States,
+    Step,
+    freeze,
+    frozen_list,
+    number,
+    require,
+    revision,
+)
+
+Element = tuple[int, str]
+Elements = tuple[Element, ...]
+
+OFFERS: Final = ("offer", "offer_many")
+TAKES: Final = ("poll", "take")
+NEVER: Final = 1 << 62
+LOOKS: Final = ("peek", "size", "elements")
+
+
+class QueueModel(Model):
+    initial: State = ((), (), 0, 0)
+
+    def __init__(self, calls: Iterable[Call]) -> None:
+        placed = [call for call in calls if call.outcome != "fail"]
+        self._is_looked_at: Final = any(call.op in LOOKS for call in placed)
+        offers = Counter(value for call in placed for value in offered(call))
+        takes = Counter(freeze(call.result) for call in placed if call.op in TAKES and call.outcome == "ok")
+        self._delivered: Final = frozenset(takes)
+        self._once: Final = {value for value in offers if offers[value] == takes[value] == 1}
+
+    def hurries(self, state: State) -> bool:
+        """Whether no known call took the first element, which blocks all others."""
+        return bool(state[0]) and state[0][0][1] not in self._delivered
+
+    def effect(self, call: Call) -> Effect:
+        match call.op:
+            case "offer" | "offer_many":
+                return Effect(_offers(call), lazy=False)
+            case "poll" | "take":
+                if call.is_unknown:
+                    return Effect(_loses, lazy=not self._is_looked_at)
+                value = freeze(call.result)
+                step = _delivers(value, or_empty=call.op == "poll")
+                if value == NULL:
+                    return Effect(step)
+                # No other call can have taken it, and none looks whether it is still there.
+                return Effect(step, at_once=value in self._once and not self._is_looked_at)
+            case "peek":
+                return Effect(_begins(freeze(call.result)))
+            case "size":
+                return Effect(_holds(number(call, call.result), None))
+            case "elements":
+                shown = frozen_list(call, call.result)
+                return Effect(_holds(len(shown), shown))
+            case _:
+                return Effect(_cleared(revision(call)), lazy=False)
+
+    def arrange(self, moves: list[Move]) -> list[Move]:
+        return order(moves)
+
+    def show(self, state: State) -> str:
+        return "[" + ", ".join(value for _, value in state[0]) + "]"
+
+
+def _offers(call: Call) -> Step:
+    values = offered(call)
+    position = revision(call, result=call.op == "offer")
+
+    def step(state: State) -> States:
+        elements, limbo, following, last = state
+        if position is not None and position <= last:
+            return ()
+        added = tuple(enumerate(values, following))
+        return ((elements + added, limbo, following + len(added), last if position is None else position),)
+
+    return step
+
+
+def _loses(state: State) -> States:
+    """Moves the first element into limbo."""
+    elements, limbo, *rest = state
+    return ((elements[1:], tuple(sorted((*limbo, elements[0]))), *rest),) if elements else ()
+
+
+def _front(state: State, value: str) -> Iterable[Element]:
+    """The elements in limbo that have this value and would be first if put back."""
+    elements, limbo, *_ = state
+    return (one for one in limbo if one[1] == value and (not elements or one < elements[0]))
+
+
+def _without(limbo: Elements, element: Element) -> Elements:
+    return tuple(one for one in limbo if one != element)
+
+
+def _delivers(value: str, *, or_empty: bool) -> Step:
+    def step(state: State) -> States:
+        elements, limbo, *rest = state
+        found = [(elements, _without(limbo, one), *rest) for one in _front(state, value)]
+        if elements and elements[0][1] == value:
+            found.append((elements[1:], limbo, *rest))
+        if or_empty and value == NULL and not elements:
+            found.append(state)
+        return tuple(found)
+
+    return step
+
+
+def _begins(value: str) -> Step:
+    def step(state: State) -> States:
+        elements, limbo, *rest = state
+        found = [((one, *elements), _without(limbo, one), *rest) for one in _front(state, value)]
+        if (elements and elements[0][1] == value) or (value == NULL and not elements):
+            found.append(state)
+        return tuple(found)
+
+    return step
+
+
+def _holds(size: int, shown: tuple[str, ...] | None) -> Step:
+    """Checks the number of elements, or the elements themselves. Some in limbo may be back."""
+
+    def step(state: State) -> States:
+        elements, limbo, *rest = state
+        found = []
+        for back in combinations(limbo, size - len(elements)) if size >= len(elements) else ():
+            held = tuple(sorted((*elements, *back)))
+            if shown is None or shown == tuple(value for _, value in held):
+                found.append((held, tuple(one for one in limbo if one not in back), *rest))
+        return tuple(found)
+
+    return step
+
+
+def _cleared(position: int | None) -> Step:
+    def step(state: State) -> States:
+        _, _, following, last = state
+        if position is not None and position <= last:
+            return ()
+        return (((), (), following, last if position is None else position),)
+
+    return step
+
+
+def offered(call: Call) -> list[str]:
+    """The values that a call offers."""
+    if call.op == "offer":
+        return [freeze(call.args[0])]
+    return list(frozen_list(call, call.args[0], "what is offered")) if call.op == "offer_many" else []
+
+
+def returned(call: Call) -> list[str]:
+    """The values that a call returned."""
+    if call.op == "elements":
+        return list(frozen_list(call, call.result))
+    return [freeze(call.result)] if call.op in (*TAKES, "peek") and call.result is not None else []
+
+
+def order(moves: Sequence[Move]) -> list[Move]:
+    """Narrows when offers took effect, by the order of the deliveries. Leaves out unknown offers that no
+    result depends on."""
+    require(moves, offered, returned)
+    if not any(move.call.op in LOOKS and not move.call.is_unknown for move in moves):
+        seen = {value for move in moves if not move.call.is_unknown for value in returned(move.call)}
+        seen |= {NULL}
+        moves = [
+            move for move in moves
+            if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
+        ]
+    pairs = _pairs(moves)
+    # Later elements may overtake one that an unknown call took and puts back.
+    strict = not any(move.call.op in TAKES and move.call.is_unknown for move in moves)
+    if strict:
+        _narrow_starts(pairs)
+    _narrow_ends(pairs, strict)
+    return list(moves)
+
+
+class _Pair(NamedTuple):
+    """An offer, and the lines between which its element was delivered; after all others if it never was."""
+
+    offer: Move
+    start: int
+    end: int
+
+
+def _pairs(moves: Sequence[Move]) -> list[_Pair]:
+    by_value: dict[str, list[Move]] = {}
+    for move in moves:
+        for value in offered(move.call):
+            by_value.setdefault(value, []).append(move)
+    pairs = []
+    for move in moves:
+        if move.call.op in TAKES and move.end is not None:
+            givers = by_value.pop(freeze(move.call.result), [])
+            if len(givers) == 1:
+                pairs.append(_Pair(givers[0], move.start, move.end))
+    if not any(move.call.op == "clear" for move in moves):
+        left = [givers[0] for value, givers in by_value.items() if len(givers) == 1 and value != NULL]
+        pairs += [_Pair(offer, NEVER, NEVER) for offer in left]
+    return pairs
+
+
+def _narrow_starts(pairs: Sequence[_Pair]) -> None:
+    """Narrows beginnings: an offer came after those whose elements were delivered before its own."""
+    ended = sorted(pairs, key=lambda pair: pair.end)
+    at = latest = 0
+    for pair in sorted(pairs, key=lambda pair: pair.start):
+        while at < len(ended) and ended[at].end < pair.start:
+            latest = max(latest, ended[at].offer.start)
+            at += 1
+        pair.offer.start = max(pair.offer.start, latest)
+
+
+def _narrow_ends(pairs: Sequence[_Pair], strict: bool) -> None:
+    """Narrows ends: an offer came before those whose elements were delivered after its own. This is certain
+    if ``strict``, else only probable."""
+    begun = sorted(pairs, key=lambda pair: -pair.start)
+    at = 0
+    earliest = NEVER
+    for pair in sorted(pairs, key=lambda pair: -pair.end):
+        while at < len(begun) and begun[at].start > pair.end:
+            earliest = min(earliest, begun[at].offer.end or NEVER)
+            at += 1
+        offer = pair.offer
+        if offer.end is not None:
+            end = min(offer.end, earliest)
+            offer.rank = (end, pair.end)
+            offer.end = end if strict else offer.end
+
+
+KIND: Final = Kind(
+    name="queue",
+    operations={
+        "offer": Shape(1, 1),
+        "offer_many": Shape(1, 1),
+        "poll": Shape(0, 0),
+        "take": Shape(0, 0),
+        "peek": Shape(0, 0, True),
+        "size": Shape(0, 0, True),
+        "elements": Shape(0, 0, True),
+        "clear": Shape(0, 0),
+    },
+    model=QueueModel,
+    revisions=frozenset({"offer"}),
+    unordered=frozenset(TAKES),
+)

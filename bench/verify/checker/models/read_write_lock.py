@@ -1,0 +1,40 @@
+"""A read-write lock: a reader holds one of many permits, and the writer all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.models.semaphore import PermitsModel
+from quorate.bench.verify.checker.moves import Effect
+
+ALL: Final = 1 << 32
+
+
+class ReadWriteModel(PermitsModel):
+    def __init__(self, calls: Iterable[Call]) -> None:
+        super().__init__(calls, ALL)
+
+    def effect(self, call: Call) -> Effect:
+        if call.op.endswith(("read", "write")):
+            return self._acquire(call, ALL if call.op.endswith("write") else 1)
+        return super().effect(call)
+
+
+KIND: Final = Kind(
+    name="read_write_lock",
+    operations={
+        "read": Shape(0, 0),
+        "try_read": Shape(0, 0),
+        "write": Shape(0, 0),
+        "try_write": Shape(0, 0),
+        "downgrade": Shape(1, 1),
+        "release": Shape(1, 1),
+        "holders": Shape(0, 0, True),
+        "expire": Shape(1, 1),
+    },
+    model=ReadWriteModel,
+    grants=frozenset({"read", "try_read", "write", "try_write"}),
+)

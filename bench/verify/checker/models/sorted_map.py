@@ -1,0 +1,22 @@
+"""The model of a sorted map."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.order import CHANGES, QUERIES, OrderModel
+from quorate.bench.verify.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
+
+_PLAIN: Final = {**MAP_OPERATIONS, "compare_and_set": Shape(3, 3), "increment": Shape(1, 2)}
+
+KIND: Final = Kind(
+    name="sorted_map",
+    operations={
+        **QUERIES, **CHANGES, **_PLAIN, "get": Shape(1, 1, True), "put": Shape(2, 2), "append": Shape(2, 2),
+    },
+    model=lambda calls: OrderModel(calls, has_values=True),
+    revisions=frozenset({"put"}),
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(execute_on_map),
+)

@@ -1,0 +1,127 @@
+"""The model of a tree."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import (
+    NULL,
+    BadResult,
+    Effect,
+    Model,
+    State,
+    freeze,
+    lists,
+    looks,
+    number,
+    revised,
+    revision,
+    truth,
+)
+
+Nodes = tuple[tuple[str, str], ...]
+"""(path, frozen value) of all nodes, in order."""
+
+
+class TreeModel(Model):
+    """A state is (nodes, revision of the last change that is known)."""
+
+    initial: State = ((), 0)
+
+    def effect(self, call: Call) -> Effect:
+        if call.op == "size":
+            size = number(call, call.result)
+            return looks(lambda state: len(state[0]) == size)
+        if call.op == "clear":
+            return Effect(revised(lambda nodes: (), revision(call)), lazy=False)
+        if call.op in ("nodes", "listed"):
+            return lists(call, lambda nodes: (f"[{freeze(path)},{value}]" for path, value in nodes))
+        path = call.args[0]
+        if not isinstance(path, str):
+            raise BadResult(call, "its path must be a text")
+        if call.op == "children":
+            return looks(lambda state: _children(state[0], path) == call.result)
+        if call.op == "get":
+            value = freeze(call.result)
+            return looks(lambda state: dict(state[0]).get(path, NULL) == value)
+        if call.op == "contains":
+            there = truth(call)
+            return looks(lambda state: (path in dict(state[0])) is there)
+        recursive = call.op != "set" and call.args[-1] is True
+        if call.op == "create":
+            value = freeze(call.args[1] if len(call.args) > 1 else None)
+            if not call.is_unknown and call.result is None:
+                return looks(lambda state: path in dict(state[0]))
+            create = revised(lambda held: _created(held, path, value, recursive), revision(call))
+            # Not lazy: a recursive call for a node below would create this one, without its value.
+            return Effect(create, lazy=False)
+        if call.op == "put":
+            value = freeze(call.args[1])
+            put = revised(lambda held: _put(held, path, value, recursive), revision(call, result=True))
+            return Effect(put, lazy=False)
+        if call.op == "set":
+            value = freeze(call.args[1])
+            if not call.is_unknown and call.result is None:
+                return looks(lambda state: path not in dict(state[0]))
+            return Effect(revised(lambda held: _set(held, path, value), revision(call, result=True)))
+        if not call.is_unknown and not truth(call):
+            return looks(lambda state: path not in dict(state[0]))
+        return Effect(revised(lambda held: _removed(held, path, recursive), revision(call)), lazy=False)
+
+    def show(self, state: State) -> str:
+        return "{" + ", ".join(f"{path}: {value}" for path, value in state[0]) + "}"
+
+
+def _children(held: Nodes, path: str) -> list[str]:
+    parts = (node.rpartition("/") for node, _ in held)
+    return [name for above, _, name in parts if above == path.rstrip("/")]
+
+
+def _created(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
+    nodes = dict(held)
+    if path in nodes:
+        return None
+    above = path.rpartition("/")[0]
+    while above and above not in nodes:
+        if not recursive:
+            return None
+        nodes[above] = NULL
+        above = above.rpartition("/")[0]
+    return tuple(sorted({**nodes, path: value}.items()))
+
+
+def _set(held: Nodes, path: str, value: str) -> Nodes | None:
+    nodes = dict(held)
+    return tuple(sorted({**nodes, path: value}.items())) if path in nodes else None
+
+
+def _put(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
+    return _set(held, path, value) or _created(held, path, value, recursive)
+
+
+def _removed(held: Nodes, path: str, recursive: bool) -> Nodes | None:
+    left = tuple(node for node in held if node[0] != path and not node[0].startswith(f"{path}/"))
+    is_there = path in dict(held)
+    return left if is_there and (recursive or len(left) == len(held) - 1) else None
+
+
+KIND: Final = Kind(
+    name="tree",
+    operations={
+        "get": Shape(1, 1, True),
+        "contains": Shape(1, 1, True),
+        "create": Shape(1, 3),
+        "set": Shape(2, 2),
+        "put": Shape(2, 3),
+        "remove": Shape(1, 2),
+        "size": Shape(0, 0, True),
+        "clear": Shape(0, 0),
+        "children": Shape(1, 1, True),
+        "nodes": Shape(0, 0, True),
+        "listed": Shape(0, 0, True),
+    },
+    model=lambda calls: TreeModel(),
+    revisions=frozenset({"set", "put"}),
+)

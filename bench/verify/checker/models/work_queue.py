@@ -1,0 +1,186 @@
+"""The models of a work queue: each task by itself, or all of them together."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind, Shape
+from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, number, truth
+from quorate.bench.verify.checker.staged import StagedModel, token_of, unknown
+
+NEW: Final = "new"
+WAITING: Final = "waiting"
+ASSIGNED: Final = "assigned"
+DONE: Final = "done"
+
+
+class TaskModel(Model):
+    """A task, which is given under growing tokens until the holder of the last one completes it. A state is
+    (status, last token).
+
+    A worker may lose its task at any time, with its lease or by a time limit. So the next one may get an
+    assigned task, and any call of a worker may return false. A task whose submission is of unknown outcome
+    begins with its first worker.
+    """
+
+    initial: State = (NEW, 0)
+
+    def effect(self, call: Call) -> Effect:
+        if call.op == "submit":
+            return Effect(lambda state: ((WAITING, 0),) if state[0] == NEW else ())
+        if call.op == "take":
+            if call.is_unknown:  # Nobody has its token yet, and the next worker gets the task all the same.
+                return Effect(lambda state: (state,), changes=False)
+            token = number(call, call.result["token"], "the token")
+            return Effect(lambda state: ((ASSIGNED, token),) if state[0] != DONE and token > state[1] else ())
+        if not call.is_unknown and not truth(call):
+            return Effect(lambda state: (state,), changes=False)
+        if call.op == "remove":
+            return Effect(lambda state: ((DONE, state[1]),) if state[0] != DONE else ())
+        token = number(call, call.args[1], "the token")
+        after = DONE if call.op == "complete" else WAITING
+
+        def step(state: State) -> States:
+            return ((after, token),) if state == (ASSIGNED, token) else ()
+
+        return Effect(step)
+
+    def show(self, state: State) -> str:
+        return f"{state[0]}, the last token {state[1]}" if state[1] else str(state[0])
+
+
+def _task(call: Call) -> Any:
+    """The id of the task that a call is about; None if no caller learned it."""
+    if call.op not in ("submit", "take"):
+        return call.args[0]
+    if call.is_unknown:
+        return None
+    if call.op == "submit":
+        return number(call, call.result)
+    if not isinstance(call.result, dict) or "token" not in call.result:
+        raise BadResult(call, "its result must be an object with id and token")
+    return number(call, call.result.get("id"), "the id")
+
+
+class WholeQueueModel(StagedModel):
+    """All tasks of a queue at which no worker waits. Delays and time limits outlast the history."""
+
+    EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
+    HOLDS = ("try_take", "fail", "complete_many")
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        match call.op, args:
+            case "submit_many", [list(values), int(priority), delay, _]:
+                ids = [it.submitted + 1 + at for at in range(len(values))]
+                new = {"priority": priority, "state": "delayed" if delay else "ready", "token": None}
+                it.tasks += [{"id": id, "value": value, **new} for id, value in zip(ids, values, strict=True)]
+                it.submitted += len(ids)
+                return ids
+            case "try_take", _:
+                ready = _having(it, state="ready")
+                if not ready or (it.running is not None and len(_having(it, state=ASSIGNED)) >= it.running):
+                    return None
+                task = max(ready, key=lambda one: one["priority"])
+                task.update(state=ASSIGNED, token=token_of(call))
+                return {"id": task["id"], "value": task["value"]}
+            case "fail" | "release", [id, token, *delay]:
+                state = "dead" if delay == [None] else "delayed" if any(delay) else "ready"
+                return _become(_having(it, id=id, token=token), state)
+            case "expire", [token]:
+                return _become(_having(it, token=token), "ready")
+            case "retry", [id]:
+                return any(_become(_having(it, id=id, state=one), "ready") for one in ("dead", "delayed"))
+            case "complete_many", _:
+                done = [bool(_remove(it, id=id, token=token)) for id, token in _pairs(call)]
+                it.completed += sum(done)
+                return done
+            case "remove", [id]:
+                return bool(_remove(it, id=id))
+            case "clear", [True]:
+                return _remove(it, state="ready") + _remove(it, state="delayed")
+            case "clear", _:
+                it.tasks = []
+                return None
+            case "set_limits", [int() | None as running]:
+                it.running = running
+                return None
+        return self._read(it, call)
+
+    def _read(self, it: SimpleNamespace, call: Call) -> Any:
+        match call.op, call.args:
+            case "extend", [id, token, _]:
+                return bool(_having(it, id=id, token=token))
+            case "get", [id]:
+                return next(map(_listed, _having(it, id=id)), None)
+            case "tasks", _:
+                return [*map(_listed, it.tasks)]
+            case "dead_letters", _:
+                return [*map(_listed, _having(it, state="dead"))]
+            case "limits", _:
+                return {"running": it.running}
+            case "stats", _:
+                counts = {one: len(_having(it, state=one)) for one in ("ready", "delayed", ASSIGNED, "dead")}
+                return {**counts, "submitted": it.submitted, "completed": it.completed}
+        raise unknown(call)
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        if call.op == "complete_many":
+            tokens = [token for _, token in _pairs(call)]
+        else:
+            tokens = call.args[1:2] or [token_of(call)]
+        _become([task for task in it.tasks if task["token"] in tokens], "ready")
+
+
+def _having(it: SimpleNamespace, **fields: Any) -> list[dict[str, Any]]:
+    return [task for task in it.tasks if fields.items() <= task.items()]
+
+
+def _become(tasks: list[dict[str, Any]], state: str) -> bool:
+    for task in tasks:
+        task.update(state=state, token=None)
+    return bool(tasks)
+
+
+def _remove(it: SimpleNamespace, **fields: Any) -> int:
+    found = _having(it, **fields)
+    it.tasks = [task for task in it.tasks if task not in found]
+    return len(found)
+
+
+def _listed(task: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in task.items() if name != "token"}
+
+
+def _pairs(call: Call) -> list[Any]:
+    pairs = call.args[0]
+    if not isinstance(pairs, list) or not all(isinstance(one, list) and len(one) == 2 for one in pairs):
+        raise BadResult(call, "it needs an array with the id and token of each task")
+    return pairs
+
+
+_PLAIN: Final = {
+    **dict.fromkeys(("tasks", "dead_letters", "limits", "stats"), Shape(0, 0, True)),
+    **dict.fromkeys(("complete_many", "retry", "set_limits", "expire"), Shape(1, 1)),
+    "submit_many": Shape(4, 4), "try_take": Shape(0, 0), "extend": Shape(3, 3), "clear": Shape(0, 1),
+    "get": Shape(1, 1, True),
+}
+
+KIND: Final = Kind(
+    name="work_queue",
+    operations={
+        "submit": Shape(1, 3),
+        "take": Shape(0, 2),
+        "complete": Shape(2, 2),
+        "fail": Shape(2, 3),
+        "release": Shape(2, 2),
+        "remove": Shape(1, 1),
+        **_PLAIN,
+    },
+    model=lambda calls: TaskModel(),
+    key_model=TaskModel,
+    key=_task,
+    plain=frozenset(_PLAIN),
+    plain_model=WholeQueueModel(),
+)

@@ -1,0 +1,91 @@
+"""Splits a history into parts that are judged separately: by object, and by key where keys are
+independent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Kind
+from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
+from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, split, tighten
+
+STATES_MAX: Final = 16
+"""The most states to follow if an order leaves several possible."""
+
+
+class Part(NamedTuple):
+    """Calls judged together."""
+
+    kind: str
+    name: str
+    key: str | None
+    """The frozen key; None: the whole object."""
+    calls: list[Call]
+    model: Model
+
+    @property
+    def title(self) -> str:
+        """The name of the part, for people."""
+        return f"{self.kind} {self.name}" + ("" if self.key is None else f" at {self.key}")
+
+
+def parts(calls: Sequence[Call]) -> Iterator[Part]:
+    """The parts of a history for which an order must exist. They leave out refused calls, queries of unknown
+    outcome, and weaker reads."""
+    objects: dict[tuple[str, str], list[Call]] = {}
+    for call in calls:
+        if call.kind != "watch":
+            objects.setdefault((call.kind, call.name), []).append(call)
+    for (kind, name), of_object in objects.items():
+        found = [call for call in of_object if is_placed(call)]
+        if found:
+            yield from _parts(KINDS[kind], name, of_object, found)
+
+
+def is_placed(call: Call) -> bool:
+    """Whether the call needs a place in the order."""
+    if call.outcome == "fail" or call.read != "linearizable":
+        return False
+    return not (call.is_unknown and OPERATIONS[call.kind][call.op].is_query)
+
+
+def _parts(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iterator[Part]:
+    if kind.plain_model is not None and any(call.op in kind.plain for call in placed):
+        yield Part(kind.name, name, None, placed, kind.plain_model)
+        return
+    if kind.key_model is None or any(call.op in kind.whole for call in placed):
+        yield Part(kind.name, name, None, placed, kind.model(calls))
+        return
+    by_key: dict[str, list[Call]] = {}
+    for call in placed:
+        if (key := kind.key(call)) is not None:
+            by_key.setdefault(freeze(key), []).append(call)
+    model = kind.key_model()
+    yield from (Part(kind.name, name, key, of_key, model) for key, of_key in by_key.items())
+
+
+def problem(part: Part) -> Problem:
+    """The search problem of a part. Raises BadResult."""
+    moves = part.model.arrange([Move(call, part.model.effect(call)) for call in part.calls])
+    last = {move.call: move for move in moves}.values()  # A call that waits has a move for each stage.
+    returned = [(at, move) for move in last if (at := place(move.call)) is not None]
+    in_order = [move for _, move in sorted(returned, key=lambda one: (one[0], one[1].start))]
+    tighten(in_order or part.model.shown_order(moves))
+    return split(part.model, moves)
+
+
+def place(call: Call) -> int | None:
+    return KINDS[call.kind].place(call)
+
+
+def trail(part: Part, order: Sequence[Call]) -> list[str]:
+    """The state after each call of an order, for people. Where several are possible, the first of them."""
+    states: list[State] = [part.model.initial]
+    shown = []
+    for call in order:
+        step = part.model.effect(call).step
+        states = list(dict.fromkeys(after for state in states for after in step(state)))[:STATES_MAX]
+        shown.append(part.model.show(states[0]) if states else "?")
+    return shown

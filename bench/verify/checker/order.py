@@ -1,0 +1,164 @@
+"""The model of what has an order: sorted maps, and sorted sets as maps without values."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from typing import Any, Final
+
+from quorate.bench.verify.checker.calls import Call, from_plain, to_plain
+from quorate.bench.verify.checker.kind import Shape
+from quorate.bench.verify.checker.moves import (
+    NULL,
+    BadResult,
+    Effect,
+    Model,
+    State,
+    freeze,
+    frozen_list,
+    looks,
+    number,
+    revised,
+    revision,
+    thins,
+    truth,
+)
+from quorate.primitives.wire.codec import encode_key
+
+Entries = tuple[tuple[bytes, str, str], ...]
+"""(encoded key, frozen key, frozen value) of all entries, in order."""
+
+QUERIES: Final = {
+    "first": Shape(0, 0, True), "last": Shape(0, 0, True), "floor": Shape(1, 1, True),
+    "ceiling": Shape(1, 1, True), "lower": Shape(1, 1, True), "higher": Shape(1, 1, True),
+    "contains": Shape(1, 1, True), "size": Shape(0, 0, True), "listed": Shape(0, 0, True),
+}
+CHANGES: Final = {
+    "pop_first": Shape(0, 0), "pop_last": Shape(0, 0), "remove": Shape(1, 1), "clear": Shape(0, 0),
+}
+
+
+class OrderModel(Model):
+    """A state is (entries, revision of the last change that is known)."""
+
+    initial: State = ((), 0)
+
+    def __init__(self, calls: list[Call], *, has_values: bool) -> None:
+        self._appends: Final = [call for call in calls if call.op == "append" and call.outcome == "ok"]
+        self._has_values: Final = has_values
+
+    def effect(self, call: Call) -> Effect:
+        match call.op:
+            case "size":
+                size = number(call, call.result)
+                return looks(lambda state: len(state[0]) == size)
+            case "listed":
+                listed = frozen_list(call, call.result)
+                return looks(lambda state: tuple(map(self._shown, state[0])) == listed)
+            case "append":
+                return self._append(call)
+            case "retain_all":
+                kept = frozen_list(call, call.args[0], "the elements")
+                return thins(call, lambda entry: entry[1] in kept)
+            case "clear":
+                return Effect(revised(lambda entries: (), revision(call)), lazy=False)
+            case "pop_first" | "pop_last":
+                return self._pop(call)
+            case "first" | "last" | "floor" | "ceiling" | "lower" | "higher":
+                return self._find(call)
+        key = _place(call)
+        if call.op == "contains":
+            there = truth(call)
+            return looks(lambda state: (_value(state[0], key) is not None) is there)
+        if call.op == "get":
+            value = freeze(call.result)
+            return looks(lambda state: (_value(state[0], key) or NULL) == value)
+        if call.op == "put":
+            put = (key, freeze(call.args[0]), freeze(call.args[1]))
+            return Effect(revised(lambda entries: _with(entries, put), revision(call, result=True)))
+        adds = call.op == "add"
+        if not call.is_unknown and not truth(call):
+            return looks(lambda state: (_value(state[0], key) is not None) is adds)
+        if adds:
+            new = (key, freeze(call.args[0]), freeze(True))
+            add = revised(lambda held: None if _value(held, key) else _with(held, new), revision(call))
+            return Effect(add)
+        remove = revised(lambda held: _without(held, key) if _value(held, key) else None, revision(call))
+        return Effect(remove)
+
+    def _append(self, call: Call) -> Effect:
+        """Its key is new, and higher than those of the prefix that were returned before it began."""
+        if call.is_unknown:  # No caller has its key.
+            return looks(lambda state: True)
+        prefix, key = call.args[0], call.result
+        if not isinstance(prefix, str) or not isinstance(key, str):
+            raise BadResult(call, "its prefix and its result must be texts")
+        others = (one for one in self._appends if one.args[0] == prefix and one.line < call.line)
+        if not key.startswith(prefix) or any(
+            one.result == key or ((one.end_line or 0) < call.line and str(one.result) > key) for one in others
+        ):
+            return looks(lambda state: False)
+        new = (encode_key(key), freeze(key), freeze(call.args[1] if self._has_values else True))
+        return Effect(revised(lambda entries: _with(entries, new), None))
+
+    def _pop(self, call: Call) -> Effect:
+        end = 0 if call.op == "pop_first" else -1
+        if call.is_unknown:
+            step = revised(lambda entries: _without(entries, entries[end][0]) if entries else None, None)
+            return Effect(step, lazy=False)
+        returned = freeze(call.result)
+        if returned == NULL:
+            return looks(lambda state: not state[0])
+
+        def popped(entries: Entries) -> Entries | None:
+            is_it = bool(entries) and self._shown(entries[end]) == returned
+            return _without(entries, entries[end][0]) if is_it else None
+
+        return Effect(revised(popped, revision(call)))
+
+    def _find(self, call: Call) -> Effect:
+        returned = freeze(call.result)
+        key = _place(call) if call.args else b""
+
+        def agrees(state: State) -> bool:
+            entries: Entries = state[0]
+            at = {
+                "first": 0, "last": len(entries) - 1, "floor": bisect_right(entries, key, key=_first) - 1,
+                "ceiling": bisect_left(entries, key, key=_first),
+                "lower": bisect_left(entries, key, key=_first) - 1,
+                "higher": bisect_right(entries, key, key=_first),
+            }[call.op]
+            return (self._shown(entries[at]) if 0 <= at < len(entries) else NULL) == returned
+
+        return looks(agrees)
+
+    def _shown(self, entry: tuple[bytes, str, str]) -> str:
+        """The entry as a call returns it."""
+        return f"[{entry[1]},{entry[2]}]" if self._has_values else entry[1]
+
+    def show(self, state: State) -> str:
+        return "{" + ", ".join(f"{key}: {value}" for _, key, value in state[0]) + "}"
+
+
+def _first(entry: tuple[bytes, str, str]) -> bytes:
+    return entry[0]
+
+
+def _place(call: Call) -> bytes:
+    """The encoded key that a call is about."""
+    key: Any = from_plain(to_plain(call.args[0]))
+    try:
+        return encode_key(key)
+    except TypeError as error:
+        raise BadResult(call, str(error)) from None
+
+
+def _value(entries: Entries, key: bytes) -> str | None:
+    return next((value for at, _, value in entries if at == key), None)
+
+
+def _without(entries: Entries, key: bytes) -> Entries:
+    return tuple(entry for entry in entries if entry[0] != key)
+
+
+def _with(entries: Entries, entry: tuple[bytes, str, str]) -> Entries:
+    return tuple(sorted((*_without(entries, entry[0]), entry)))

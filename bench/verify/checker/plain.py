@@ -1,0 +1,127 @@
+"""Models that execute each call on a dict and compare the result. They know no revisions and give the search
+no hints, so they suit short histories."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kind import Shape
+from quorate.bench.verify.checker.moves import (
+    BadResult,
+    Effect,
+    Model,
+    State,
+    States,
+    freeze,
+    frozen_list,
+    number,
+)
+
+ANY: Final = object()
+"""In place of a result: every result is right."""
+REFUSED: Final = object()
+"""In place of a result: the call fails in this state."""
+
+
+class PlainModel(Model):
+    """A state is the items of a dict. ``execute`` changes the dict, and returns the call's right result."""
+
+    initial: State = (frozenset(),)
+
+    def __init__(self, execute: Callable[[dict[str, Any], Call], Any]) -> None:
+        self._execute: Final = execute
+
+    def effect(self, call: Call) -> Effect:
+        self._execute({}, call)  # Raises BadResult before the search begins.
+        returned = freeze(call.result)
+
+        def step(state: State) -> States:
+            held = dict(state[0])
+            result = self._execute(held, call)
+            fits = result is not REFUSED and (call.is_unknown or result is ANY or freeze(result) == returned)
+            return ((frozenset(held.items()),),) if fits else ()
+
+        return Effect(step, lazy=False)
+
+    def show(self, state: State) -> str:
+        return "{" + ", ".join(f"{key}: {value}" for key, value in sorted(state[0])) + "}"
+
+
+def by_key(call: Call, values: Any) -> dict[str, Any]:
+    """An object of a history, with frozen keys. Raises BadResult."""
+    if not isinstance(values, dict):
+        raise BadResult(call, "it needs an object with a value for each key")
+    return {freeze(key): value for key, value in values.items()}
+
+
+MAP_OPERATIONS: Final = {
+    "add_once": Shape(2, 2), "set_ttl": Shape(2, 2), "ttl": Shape(1, 1, True), "put_many": Shape(1, 1),
+    "get_many": Shape(1, 1, True),
+}
+"""Operations of maps and sorted maps that only :func:`execute_on_map` knows."""
+
+
+class _Entry(NamedTuple):
+    value: str
+    expires: bool = False
+    members: frozenset[str] = frozenset()
+
+
+def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
+    """Executes a call on a map whose times to live outlast the history."""
+    key = freeze(call.args[0]) if call.args else ""
+    found = held.get(key)
+    match call.op, call.args:
+        case "size", _:
+            return len(held)
+        case "contains", _:
+            return found is not None
+        case "get", _:
+            return found and json.loads(found.value)
+        case "get_many", [keys]:
+            present = held.keys() & frozen_list(call, keys, "the keys")
+            return {json.loads(one): json.loads(held[one].value) for one in present}
+        case "ttl", _:
+            if found and found.expires:
+                return ANY if type(call.result) in (int, float) and call.result > 0 else REFUSED
+            return found and "never"
+        case "set_ttl", [_, ttl]:
+            if found:
+                held[key] = found._replace(expires=ttl is not None)
+            return found is not None
+        case "remove", [_]:
+            return held.pop(key, None) is not None
+        case "compare_and_set", [_, old, new]:
+            if found is None or found.value != freeze(old):
+                return False
+            held[key] = _Entry(freeze(new))
+            return True
+        case "increment" | "add_once", _:
+            return _count(held, key, call)
+        case "put", [_, value]:
+            held[key] = _Entry(freeze(value))
+        case "put_many", [items]:
+            held.update({one: _Entry(freeze(value)) for one, value in by_key(call, items).items()})
+        case "clear", _:
+            held.clear()
+        case _:
+            raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    return ANY
+
+
+def _count(held: dict[str, _Entry], key: str, call: Call) -> Any:
+    entry = held.get(key, _Entry("0"))
+    count = json.loads(entry.value)
+    if type(count) is not int:
+        return REFUSED
+    if call.op == "increment":
+        count += number(call, call.args[1], "what is added") if call.args[1:] else 1
+        held[key] = entry._replace(value=str(count))
+        return count
+    member = freeze(call.args[1])
+    is_new = member not in entry.members
+    held[key] = entry._replace(value=str(count + is_new), members=entry.members | {member})
+    return {"is_new": is_new, "count": count + is_new}

@@ -1,0 +1,140 @@
+"""Judges the promise of ``remaining()``: nobody else is granted before the last time that it named, unless
+the holder has let go."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.moves import freeze, number
+
+_GRANTING: Final = {
+    "lock": ("acquire", "try_acquire"),
+    "election": ("campaign",),
+    "group": ("join", "try_join"),
+    "semaphore": ("acquire", "try_acquire"),
+    "read_write_lock": ("read", "try_read", "write", "try_write"),
+}
+
+
+class Promises(NamedTuple):
+    """The verdict on the promises of one object."""
+
+    title: str
+    judged: int
+    reason: str = ""
+    """Empty if all were kept."""
+    call: Call | None = None
+    """The call that was granted too early."""
+    window: tuple[Call, ...] = ()
+
+
+class _Grant:
+    """A grant, and the calls that may end it."""
+
+    def __init__(self, call: Call) -> None:
+        result = call.result
+        token = result.get("token", result.get("term")) if isinstance(result, dict) else result
+        self.call: Final = call
+        self.token: Final = number(call, token, "the token")
+        self.expiry: Call | None = None
+        self.let_go = math.inf
+        """The line on which its holder began to release it."""
+        self.downgraded = math.inf
+
+    @property
+    def until_us(self) -> float:
+        """Until when it is promised. Without an ``expire``, that is until its release."""
+        if self.expiry is None:
+            return math.inf
+        until: int = self.expiry.extra.get("until_us", 0)
+        return until
+
+    def is_held(self, line: int, time_us: int) -> bool:
+        """Whether it is certainly still held at that line and time."""
+        return line < self.let_go and time_us < self.until_us
+
+
+def check_promises(calls: Sequence[Call]) -> Iterator[Promises]:
+    """Judges each object that has an ``expire`` with ``until_us``. Raises BadResult."""
+    objects: dict[tuple[str, str], list[Call]] = {}
+    for call in calls:
+        if call.kind in _GRANTING and call.outcome != "fail":
+            objects.setdefault((call.kind, call.name), []).append(call)
+    for (kind, name), of_object in objects.items():
+        judged = sum(call.op == "expire" and "until_us" in call.extra for call in of_object)
+        # A deposed leader loses the time that it was promised.
+        if judged and not any(call.op in ("anoint", "demote", "evict") for call in of_object):
+            yield _judge(Promises(f"{kind} {name}", judged), of_object)
+
+
+def _judge(kept: Promises, calls: list[Call]) -> Promises:
+    resizes = [call for call in calls if call.op == "resize"]
+    first = next((call.extra["permits"] for call in calls if "permits" in call.extra), 1)
+    earlier: list[_Grant] = []
+    for grant in _grants(calls):
+        call = grant.call
+        line, time_us = call.end_line or 0, call.end_us or 0
+        earlier = [one for one in earlier if one.is_held(call.line, call.start_us)]
+        held = [one for one in earlier if one.is_held(line, time_us)]
+        for other in _in_the_way(grant, held, _limit(call, first, resizes)):
+            if other.expiry is not None:  # Otherwise no order exists, which the search reports.
+                reason = (
+                    f"{call!r} returned {(other.until_us - time_us) / 1000:.0f} ms before the time that"
+                    f" remaining() had promised for token {other.token}, whose holder had not let go"
+                )
+                window = sorted((other.call, other.expiry, call), key=lambda one: one.line)
+                return kept._replace(reason=reason, call=call, window=tuple(window))
+        earlier.append(grant)
+    return kept
+
+
+def _grants(calls: list[Call]) -> list[_Grant]:
+    """The known grants of an object, in the order of their tokens."""
+    granted = (call for call in calls if call.op in _GRANTING[call.kind] and call.outcome == "ok")
+    grants = {grant.token: grant for grant in (_Grant(call) for call in granted if call.result is not None)}
+    for call in calls:
+        if call.op in ("release", "resign", "downgrade", "expire"):
+            grant = grants.get(number(call, call.args[0], "the token"))
+            if grant is None:
+                continue
+            if call.op == "downgrade":
+                grant.downgraded = min(grant.downgraded, call.line)
+            elif call.op != "expire":
+                grant.let_go = min(grant.let_go, call.line)
+            elif grant.expiry is None or call.extra.get("until_us", 0) > grant.until_us:
+                grant.expiry = call
+    return [grants[token] for token in sorted(grants)]
+
+
+def _in_the_way(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
+    """Those of the ``held`` grants that exclude ``grant``. ``limit``: the permits of a semaphore."""
+    call = grant.call
+    match call.kind:
+        case "group":
+            return [one for one in held if freeze(one.call.args[0]) == freeze(call.args[0])]
+        case "semaphore":
+            return held if sum(_permits(one.call) for one in (grant, *held)) > limit else []
+        case "read_write_lock" if call.op.endswith("read"):
+            writers = [one for one in held if one.call.op.endswith("write")]
+            return [one for one in writers if one.downgraded > (call.end_line or 0)]
+        case _:
+            return held
+
+
+def _permits(call: Call) -> int:
+    return number(call, call.args[0], "permits") if call.args else 1
+
+
+def _limit(call: Call, first: int, resizes: list[Call]) -> int:
+    """The most permits that a semaphore can have had during a call."""
+    done = [one.line for one in resizes if one.outcome == "ok" and (one.end_line or 0) < call.line]
+    last = max(done, default=0)
+    possible = [
+        _permits(one)
+        for one in resizes
+        if one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > last)
+    ]
+    return max(possible if done else [first, *possible])

@@ -1,0 +1,314 @@
+"""Checks weaker reads.
+
+Such a read may return an old state. The change that wrote this state
+
+- began before the read ended;
+- is not certainly older than any change that the read's session had seen or made before;
+- for a causal read: nor than any change up to its position (``after``);
+- for a stale read: nor than any change that ended ``bound_ms`` before the read began.
+
+A change is certainly older than another if its revision is lower, or if it ended before the other began. A
+read that may be right is never reported.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
+from quorate.bench.verify.checker.moves import ABSENT, NULL, freeze
+from quorate.bench.verify.checker.objects import place
+
+END_OF_TIME: Final = 1 << 62
+
+
+class Finding(NamedTuple):
+    """The verdict on the reads of an object or key."""
+
+    title: str
+    judged: int
+    reason: str
+    read: Call | None
+    window: list[Call]
+
+
+_UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock", "together")
+"""Kinds whose reads show more than one value."""
+
+
+class _Change(NamedTuple):
+    """A change to ``value`` between two lines; None: the value is unknown."""
+
+    call: Call | None
+    value: str | None
+    start: int
+    end: int
+    revision: int | None
+
+
+_BEGINNING: Final = _Change(None, ABSENT, 0, 0, 0)
+
+
+class _Floor:
+    """The oldest state that a read may return: the highest revision and the latest beginning of the changes
+    that it must include."""
+
+    __slots__ = ("revision", "start", "why")
+
+    def __init__(self) -> None:
+        self.revision = self.start = 0
+        self.why: list[Call] = []
+
+    def add(self, change: _Change) -> None:
+        if (change.revision or 0) > self.revision or change.start > self.start:
+            self.why = [*self.why[-1:], change.call] if change.call is not None else self.why
+        self.revision = max(self.revision, change.revision or 0)
+        self.start = max(self.start, change.start)
+
+    def is_above(self, change: _Change) -> bool:
+        """Whether the change is certainly older than one that the read must include."""
+        if change.revision is not None and change.revision < self.revision:
+            return True
+        return change.end < self.start
+
+
+@dataclass(slots=True)
+class _Cell:
+    """The changes and reads of one value."""
+
+    title: str
+    changes: list[_Change] = field(default_factory=lambda: [_BEGINNING])
+    reads: list[Call] = field(default_factory=list)
+
+
+def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
+    """The verdict on each object or key, and the number of reads that cannot be judged."""
+    cells: dict[tuple[str, str, str | None], _Cell] = {}
+    unjudged = 0
+    cleared: dict[tuple[str, str], list[_Change]] = {}
+    opaque = {(call.kind, call.name) for call in calls if _is_opaque(call)}
+    for call in calls:
+        if call.kind == "watch" or call.outcome == "fail":
+            continue
+        if call.op == "clear" and KINDS[call.kind].whole:
+            cleared.setdefault((call.kind, call.name), []).append(_change(call, ABSENT))
+            continue
+        is_query = OPERATIONS[call.kind][call.op].is_query
+        if is_query and call.is_unknown:
+            continue
+        if (call.kind, call.name) in opaque:
+            unjudged += is_query and call.read != "linearizable"
+            continue
+        if call.kind in _UNJUDGED or call.op in KINDS[call.kind].whole or _shown(call) is None:
+            unjudged += is_query and call.read != "linearizable"
+            continue
+        key = freeze(call.args[0]) if KINDS[call.kind].whole else None
+        title = f"{call.kind} {call.name}" + ("" if key is None else f" at {key}")
+        cell = cells.setdefault((call.kind, call.name, key), _Cell(title))
+        if is_query:
+            cell.reads.append(call)
+        else:
+            cell.changes += _changes(call)
+    found = []
+    for (kind, name, _), cell in cells.items():
+        cell.changes += cleared.get((kind, name), [])
+        if any(read.read != "linearizable" for read in cell.reads):
+            found.append(_judge(cell, initial=freeze(0) if kind == "counter" else ABSENT))
+    return found, unjudged
+
+
+def _is_opaque(call: Call) -> bool:
+    """Whether the call keeps this check from following its object key by key."""
+    kind = KINDS.get(call.kind)
+    if kind is None or call.op == "clear":
+        return False
+    return call.op in kind.plain or (call.op in kind.whole and not kind.operations[call.op].is_query)
+
+
+def _change(call: Call, value: str | None, revision: int | None = None) -> _Change:
+    end = END_OF_TIME if call.is_unknown else call.end_line or END_OF_TIME
+    return _Change(call, value, call.line, end, revision)
+
+
+def _shown(call: Call) -> str | None:
+    """The value that a read returned, ``ABSENT`` for none; None if the result does not tell. For changes:
+    ABSENT."""
+    if not OPERATIONS[call.kind][call.op].is_query:
+        return ABSENT
+    result = call.result
+    if call.kind in ("lock", "election"):
+        token = result.get("token", result.get("term")) if isinstance(result, dict) else result
+        return freeze(token) if type(token) is int else None
+    if call.op == "contains":
+        return "?" if result is True else ABSENT
+    if call.op == "entry":
+        return freeze(result["value"]) if isinstance(result, dict) and "value" in result else ABSENT
+    return freeze(result)
+
+
+def _changes(call: Call) -> Iterator[_Change]:
+    """The changes that the call may have made."""
+    if call.outcome == "ok" and call.result is False and call.op not in ("add", "remove"):
+        return
+    args = [freeze(arg) for arg in call.args]
+    at = place(call)
+    match call.kind, call.op:
+        case "set", "add" | "remove":
+            if call.result is not False:
+                yield _change(call, freeze(True) if call.op == "add" else ABSENT, at)
+        case "register" | "map", "remove" | "pop" | "unset":
+            if call.result is not False:
+                yield _change(call, ABSENT, at)
+        case "map", "put" | "get_and_put" | "put_if_absent" | "replace":
+            yield _change(call, args[1], at)
+        case "register", "set" | "get_and_set" | "replace":
+            yield _change(call, args[0], at)
+        case "register" | "map" | "counter", "compare_and_set":
+            yield _change(call, args[-1], at)
+        case "counter", "set":
+            yield _change(call, args[0], at)
+        case "counter", "get_and_add" if call.outcome == "ok":
+            yield _change(call, freeze(call.result + call.args[0]), at)
+        case "counter" | "map", "add" | "increment" | "decrement" if call.outcome == "ok":
+            yield _change(call, freeze(call.result), at)
+        case "lock" | "election", "acquire" | "try_acquire" | "campaign" if call.outcome == "ok":
+            result = call.result
+            token = result.get("token", result.get("term")) if isinstance(result, dict) else result
+            if token is not None:
+                yield _change(call, freeze(token), token)
+        case "lock" | "election", "release" | "resign" | "expire":
+            return
+        case _:
+            yield _change(call, None, at)
+
+
+def _judge(cell: _Cell, initial: str) -> Finding:
+    changes = [_BEGINNING._replace(value=initial), *cell.changes[1:]]
+    by_value: dict[str | None, list[_Change]] = {}
+    for change in changes:
+        by_value.setdefault(change.value, []).append(change)
+    acknowledged = _Acknowledged(changes)
+    sessions: dict[str, _Floor] = {}
+    waiting = sorted(
+        [(change.end, 0, change) for change in changes if change.end < END_OF_TIME and change.call],
+        key=lambda one: one[0],
+    )
+    seen: list[tuple[int, str, _Change]] = []
+    judged = at = 0
+    for read in sorted(cell.reads, key=lambda one: one.line):
+        while at < len(waiting) and waiting[at][0] < read.line:
+            change = waiting[at][2]
+            if change.call is not None:
+                sessions.setdefault(_session(change.call), _Floor()).add(change)
+            at += 1
+        for one in [one for one in seen if one[0] < read.line]:
+            sessions.setdefault(one[1], _Floor()).add(one[2])
+            seen.remove(one)
+        found = _candidates(read, by_value)
+        if read.read != "linearizable":
+            judged += 1
+            reason, why = _wrong(read, found, sessions.get(_session(read)), acknowledged, by_value)
+            if reason:
+                text = f"{read!r} ({read.read}): {reason}"
+                return Finding(cell.title, judged, text, read, _window(read, found, why))
+        if None not in by_value and found:
+            seen.append((read.end_line or 0, _session(read), _least(read, found, acknowledged)))
+    return Finding(cell.title, judged, "", None, [])
+
+
+def _least(read: Call, found: Sequence[_Change], acknowledged: _Acknowledged) -> _Change:
+    """The least that the read's client has seen from then on: the lowest revision and the earliest beginning
+    of the changes that the read may have returned."""
+    if read.read == "linearizable":
+        floor = acknowledged.before(read.start_us)
+        found = [change for change in found if not floor.is_above(change)] or found
+    revision = min(change.revision or 0 for change in found)
+    start = min(change.start for change in found)
+    shown = found[0].call if len(found) == 1 else read
+    return _Change(shown, None, start, 0, revision)
+
+
+def _session(call: Call) -> str:
+    """The client that must not read older states than it has seen."""
+    return str(call.extra.get("session", call.process.partition("#")[0]))
+
+
+def _candidates(read: Call, by_value: dict[str | None, list[_Change]]) -> list[_Change]:
+    """The changes that the read may have returned."""
+    shown = _shown(read)
+    if shown == "?":
+        return [change for value, found in by_value.items() if value != ABSENT for change in found]
+    found = list(by_value.get(shown, ()))
+    if read.op == "get" and shown == NULL:
+        found += by_value.get(ABSENT, ())
+    revision = read.result.get("revision") if isinstance(read.result, dict) else read.position
+    if read.op in ("entry", "get") and revision is not None and shown != ABSENT:
+        found = [change for change in found if change.revision in (None, revision)]
+        found = [change._replace(revision=revision) for change in found]
+    return found
+
+
+class _Acknowledged:
+    """The changes ordered by end and by revision, to find what a read must include."""
+
+    def __init__(self, changes: Sequence[_Change]) -> None:
+        ended = sorted(
+            (change for change in changes if change.call is not None and change.call.end_us is not None),
+            key=lambda change: change.call.end_us if change.call and change.call.end_us else 0,
+        )
+        self._ends: Final = [change.call.end_us or 0 for change in ended if change.call]
+        self._floors: Final[list[tuple[int, int, Call | None]]] = [(0, 0, None)]
+        for change in ended:
+            revision, start, call = self._floors[-1]
+            newer = change.call if (change.revision or 0) > revision or change.start > start else call
+            self._floors.append((max(revision, change.revision or 0), max(start, change.start), newer))
+        self._revisions: Final = sorted(change.revision for change in changes if change.revision is not None)
+
+    def before(self, time_us: int) -> _Floor:
+        """The changes that ended before a time."""
+        floor = _Floor()
+        floor.revision, floor.start, call = self._floors[bisect_left(self._ends, time_us)]
+        floor.why = [] if call is None else [call]
+        return floor
+
+    def upto(self, revision: int) -> _Floor:
+        """All changes up to a revision."""
+        floor = _Floor()
+        at = bisect_right(self._revisions, revision)
+        floor.revision = self._revisions[at - 1] if at else 0
+        return floor
+
+
+def _wrong(
+    read: Call, found: list[_Change], session: _Floor | None, acknowledged: _Acknowledged,
+    by_value: dict[str | None, list[_Change]],
+) -> tuple[str, list[Call]]:
+    """The violation of a read, and the calls that show it."""
+    if None in by_value:
+        found = [*found, *by_value[None]]
+    if not found:
+        return "this value was never written", []
+    begun = [change for change in found if change.start < (read.end_line or END_OF_TIME)]
+    if not begun:
+        return "this value was written only later", []
+    floors = [("its client had already seen a later state", session)]
+    if read.read == "causal" and "after" in read.extra:
+        after = read.extra["after"]
+        floors.append((f"it is older than position {after}", acknowledged.upto(after)))
+    if read.read == "stale":
+        bound_ms = read.extra["bound_ms"]
+        floor = acknowledged.before(read.start_us - bound_ms * 1000)
+        floors.append((f"a later state was acknowledged more than {bound_ms} ms before", floor))
+    for reason, floor_or_none in floors:
+        if floor_or_none is not None and all(map(floor_or_none.is_above, begun)):
+            return reason, floor_or_none.why
+    return "", []
+
+
+def _window(read: Call, found: list[_Change], why: list[Call]) -> list[Call]:
+    calls = {call.line: call for call in [read, *why, *(one.call for one in found[-6:] if one.call)]}
+    return [calls[line] for line in sorted(calls)]

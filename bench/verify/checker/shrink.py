@@ -1,0 +1,56 @@
+"""Finds the first result in a history that leaves no order.
+
+If a history has an order, so has each beginning of it, with the open calls as unknown ones. So the first
+wrong result is found by bisection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.objects import Part, is_placed
+from quorate.bench.verify.checker.search import Found
+
+
+def cut(part: Part, line: int) -> Part:
+    """The part as known at a line of the history."""
+    calls = []
+    for call in part.calls:
+        if call.line >= line:
+            continue
+        if call.is_unknown or (call.end_line or 0) <= line:
+            calls.append(call)
+        elif is_placed(short := opened(call)):
+            calls.append(short)
+    return part._replace(calls=calls)
+
+
+def opened(call: Call) -> Call:
+    """The call as known before it ended."""
+    return Call(
+        call.process, call.start_us, call.kind, call.name, call.op, call.args, call.read, call.extra,
+        call.line,
+    )
+
+
+def first_wrong(part: Part, judge: Callable[[Part], Found]) -> tuple[Call, Found] | None:
+    """The call whose result first leaves no order, and the search result without that.
+
+    ``part`` has no order. Returns None if a search reached its limits.
+    """
+    ended = sorted((call for call in part.calls if not call.is_unknown), key=lambda call: call.end_line or 0)
+    low, high = 0, len(ended) - 1
+    order: Found | None = None
+    while low < high:
+        middle = (low + high) // 2
+        found = judge(cut(part, ended[middle].end_line or 0))
+        if found.undecided is not None:
+            return None
+        if found.blocked is None:
+            low, order = middle + 1, found
+        else:
+            high = middle
+    if order is None:
+        order = judge(cut(part, (ended[low].end_line or 0) - 1))
+    return (ended[low], order) if order.undecided is None else None

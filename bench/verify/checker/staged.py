@@ -1,0 +1,99 @@
+"""Plain models of calls that wait or hold something. They suit short histories.
+
+A call that waits takes effect in two stages, both between its beginning and its end: it arrives, and it is
+served. A call of unknown outcome may stop before any stage, and be withdrawn or lose its session.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
+
+from quorate.bench.verify.checker.calls import Call, to_plain
+from quorate.bench.verify.checker.moves import BadResult, Effect, Model, Move, State, freeze, number
+from quorate.bench.verify.checker.plain import ANY, REFUSED
+
+_ENDED: Final = 3
+"""In place of a stage: the call is withdrawn, or has lost its session."""
+
+
+class StagedModel(Model):
+    """A state is the JSON of the object's fields, and the next stage of each call that is under way."""
+
+    EMPTY: ClassVar[dict[str, Any]]
+    """The fields of a new object."""
+    WAITS: ClassVar[tuple[str, ...]] = ()
+    """Operations with two stages."""
+    HOLDS: ClassVar[tuple[str, ...]] = ()
+    """Operations that :meth:`abandon` knows."""
+
+    def __init__(self) -> None:
+        self.initial: State = (json.dumps(self.EMPTY), frozenset())
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        """Changes the fields by one stage. Returns the right result, ANY or REFUSED."""
+        raise NotImplementedError
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        """Changes the fields as a call of unknown outcome is withdrawn, or loses its session."""
+        raise NotImplementedError
+
+    def arrange(self, moves: list[Move]) -> list[Move]:
+        return [
+            Move(move.call, move.effect)
+            for move in moves
+            for _ in range(self._stages(move.call) + self._may_abandon(move.call))
+        ]
+
+    def effect(self, call: Call) -> Effect:
+        return Effect(lambda state: tuple(dict.fromkeys(self._after(state, call))), lazy=False, alike=False)
+
+    def _stages(self, call: Call) -> int:
+        return 1 + (call.op in self.WAITS)
+
+    def _may_abandon(self, call: Call) -> bool:
+        return call.is_unknown and call.op in self.HOLDS
+
+    def _after(self, state: State, call: Call) -> Iterator[State]:
+        stage, stages = dict(state[1]).get(call.line, 0), self._stages(call)
+        others = state[1] - {(call.line, stage)}
+        if stage < stages:
+            it, arrives = SimpleNamespace(**json.loads(state[0])), stage + 1 < stages
+            result = self.execute(it, call, to_plain(call.args), arrives)
+            if result is not REFUSED and (call.is_unknown or _agrees(result, call.result)):
+                goes_on = arrives or self._may_abandon(call)
+                yield json.dumps(vars(it)), (others | {(call.line, stage + 1)} if goes_on else others)
+        if stage != _ENDED and self._may_abandon(call):
+            for is_lost in (False, True):
+                it = SimpleNamespace(**json.loads(state[0]))
+                self.abandon(it, call, is_lost)
+                if (fields := json.dumps(vars(it))) != state[0]:
+                    yield fields, others | {(call.line, _ENDED)}
+
+
+def _agrees(right: Any, result: Any) -> bool:
+    """Whether the result is right. Its objects may have further fields."""
+    if isinstance(right, dict) and isinstance(result, dict):
+        return all(name in result and _agrees(value, result[name]) for name, value in right.items())
+    if isinstance(right, list) and isinstance(result, list):
+        return len(right) == len(result) and all(map(_agrees, right, result))
+    return right is ANY or freeze(right) == freeze(result)
+
+
+def token_of(call: Call) -> int:
+    """The token that a call returned. If it returned none, a negative number that no other call has."""
+    if call.is_unknown or call.result is None:
+        return -call.line
+    return number(call, call.result.get("token") if isinstance(call.result, dict) else call.result, "a token")
+
+
+def shown(token: int) -> Any:
+    """What a query may return for a result of :func:`token_of`."""
+    return token if token > 0 else ANY
+
+
+def unknown(call: Call) -> BadResult:
+    """The error for an operation or arguments that a model does not know."""
+    return BadResult(call, "the plain model, which other calls on this object need, does not know it")

@@ -1,0 +1,303 @@
+"""Checks that each watch delivered every change once, in order and without a gap.
+
+A watch is the calls ``open`` and ``next`` of one process, or of several with the same ``watch``. Between its
+first and last event of a partition it must deliver everything that happened there: every event that another
+watch delivered, and every change whose revision its caller knows. One event may be missing for each ``next``
+of unknown outcome: it may have been delivered and not recorded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.events import (
+    CONTENTS,
+    LISTED,
+    LOSSES,
+    PROGRESS,
+    Change,
+    Event,
+    change_of,
+    event_of,
+)
+from quorate.bench.verify.checker.makers import Conflict, conflict
+from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, number
+from quorate.bench.verify.checker.objects import place
+
+WATCHED: Final = ("map", "set", "register")
+KEYED: Final = {*CONTENTS, *LOSSES}
+"""Kinds of events of one key."""
+
+
+_At = tuple[int, int, str]
+"""Partition, revision and key."""
+
+
+class WatchFinding(NamedTuple):
+    """The verdict on one watch."""
+
+    title: str
+    judged: int
+    reason: str
+    call: Call | None
+    window: list[Call]
+
+
+class _Watch:
+    """The events of one watch."""
+
+    def __init__(self, name: str, opened: Call) -> None:
+        self.name: Final = name
+        self.of: Final = str(opened.args[0])
+        self.object: Final = opened.name
+        self.opened: Final = opened
+        self.after: Final[int | None] = number(opened, opened.args[1], "after") if opened.args[1:] else None
+        self.key: Final = freeze(opened.extra["key"]) if "key" in opened.extra else None
+        """The frozen key, if only one is watched."""
+        self.is_pinned: Final = opened.extra.get("pinned") is True
+        self.delivered: list[Event] = []
+        """All events except listed ones."""
+        self.events: list[Event] = []
+        """The events that are changes."""
+        self.reached: dict[int, int] = {}
+        """By partition, the revision up to which the watch is complete."""
+        self.losses: list[int] = []
+        """For each event that may be missing from the record, how many of ``delivered`` came before it."""
+
+    def title(self) -> str:
+        return f"watch {self.name} of {self.of} {self.object}"
+
+
+class _Violation(Exception):
+    """A watch delivered something impossible."""
+
+    def __init__(self, reason: str, *calls: Call) -> None:
+        super().__init__(reason)
+        self.calls: Final = calls
+
+
+def check_watches(calls: Sequence[Call]) -> Iterator[WatchFinding]:
+    """The verdict on each watch. Raises BadResult."""
+    watches = _watches(calls)
+    for of, name in {(watch.of, watch.object) for watch in watches}:
+        mine = [watch for watch in watches if (watch.of, watch.object) == (of, name)]
+        facts = _Facts(mine, [call for call in calls if call.kind == of and call.name == name])
+        for watch in mine:
+            try:
+                facts.check(watch)
+            except _Violation as wrong:
+                shown = {call.line: call for call in wrong.calls}
+                window = [shown[line] for line in sorted(shown)]
+                yield WatchFinding(watch.title(), len(watch.events), str(wrong), wrong.calls[0], window)
+            else:
+                yield WatchFinding(watch.title(), len(watch.events), "", None, [])
+
+
+def _watches(calls: Sequence[Call]) -> list[_Watch]:
+    found: dict[str, _Watch] = {}
+    for call in calls:
+        if call.kind != "watch" or call.outcome == "fail":
+            continue
+        name = str(call.extra.get("watch", call.process.partition("#")[0]))
+        if call.is_unknown:
+            if call.op == "next" and name in found:
+                found[name].losses.append(len(found[name].delivered))
+        elif call.op == "open":
+            if call.args[0] not in WATCHED:
+                raise BadResult(call, f"only these can be watched: {', '.join(WATCHED)}")
+            found.setdefault(name, _Watch(name, call))
+        elif name not in found:
+            raise BadResult(call, f"the watch {name!r} was not opened")
+        else:
+            _take(found[name], event_of(call))
+    return list(found.values())
+
+
+def _take(watch: _Watch, event: Event) -> None:
+    if event.kind == LISTED:
+        return
+    watch.reached[event.partition] = max(watch.reached.get(event.partition, 0), event.revision)
+    watch.delivered.append(event)
+    if event.kind != PROGRESS:
+        watch.events.append(event)
+
+
+class _Facts:
+    """Everything known of a watched object, from its watches and its writers."""
+
+    def __init__(self, watches: Sequence[_Watch], calls: Sequence[Call]) -> None:
+        self.partitions: Final[dict[str, int]] = {}
+        self.deliveries: Final[dict[tuple[int, int, str], Event]] = {}
+        """By partition, revision and key, the event as first delivered."""
+        self._known: Final[dict[int, int]] = {}
+        """By the line of each of these events' calls, the line of the first delivery to any watch."""
+        for watch in watches:
+            for event in watch.events:
+                first = self.deliveries.setdefault((event.partition, *event.place), event)
+                self.partitions.setdefault(event.key, event.partition)
+                line, end = first.call.line, event.call.end_line or 0
+                self._known[line] = min(self._known.get(line, end), end)
+        self._only: Final = _only_partition(watches)
+        self.changes: Final[dict[str, list[Change]]] = {}
+        self.placed: Final[dict[tuple[int, str], Change]] = {}
+        unplaced: dict[str, list[Change]] = {}
+        for change in map(change_of, calls):
+            if change is None:
+                continue
+            self.changes.setdefault(change.key, []).append(change)
+            at = place(change.call)
+            if at is not None:
+                self.placed[at, change.key] = change
+            else:
+                unplaced.setdefault(change.key, []).append(change)
+        self._unplaced: Final = unplaced
+        self._conflicts: Final = list(self._find_conflicts())
+
+    def _find_conflicts(self) -> Iterator[Conflict]:
+        """The conflicts among the events of each partition."""
+        partitions: dict[int, list[Event]] = {}
+        for event in self.deliveries.values():
+            if event.kind in CONTENTS:
+                partitions.setdefault(event.partition, []).append(event)
+        for events in partitions.values():
+            events.sort(key=lambda event: event.revision)
+            found = conflict(events, self._known, self.placed, self._unplaced)
+            if found is not None:
+                yield found
+
+    def check(self, watch: _Watch) -> None:
+        """Raises _Violation."""
+        last: dict[int, Event] = {}
+        seen: set[tuple[int, int, str]] = set()
+        for event in watch.delivered:
+            before = last.get(event.partition)
+            if event.kind != PROGRESS:
+                self._check_place(watch, event, before, seen)
+                self._check_content(event)
+                seen.add((event.partition, *event.place))
+            if before is None or event.revision >= before.revision:
+                last[event.partition] = event
+        self._check_gaps(watch, seen)
+        mine = {event.call.line for event in watch.events}
+        for found in self._conflicts:
+            if found.calls[0].line in mine:
+                raise _Violation(found.reason, *found.calls)
+
+    def _check_place(
+        self, watch: _Watch, event: Event, before: Event | None, seen: set[tuple[int, int, str]]
+    ) -> None:
+        """Checks that an event is no duplicate, and comes after the watch's beginning and the event
+        ``before``."""
+        if watch.key is not None and event.kind in KEYED and event.key != watch.key:
+            raise _Violation(f"got {event}, but watches {watch.key} alone", event.call)
+        if (event.partition, *event.place) in seen:
+            raise _Violation(f"got {event} twice", event.call)
+        if watch.after is not None and event.revision <= watch.after:
+            raise _Violation(f"got {event}, but was opened after revision {watch.after}", event.call)
+        if before is None or event.revision > before.revision:
+            return
+        if event.revision < before.revision or before.kind == PROGRESS:
+            raise _Violation(f"got {event} after {before}", event.call, before.call)
+
+    def _check_content(self, event: Event) -> None:
+        """Checks that an event agrees with other watches, and with a call that had begun by then."""
+        other = self.deliveries[event.partition, *event.place]
+        if (other.kind, other.value) != (event.kind, event.value):
+            raise _Violation(f"got {event}, but another watch got {other}", event.call, other.call)
+        if event.kind in LOSSES and not self._was_there(event):
+            raise _Violation(f"got {event}, but the key was not there", event.call)
+        if event.kind not in CONTENTS:
+            return
+        change = self.placed.get(event.place)
+        if change is not None:
+            if not change.may_be(event.value):
+                raise _Violation(f"got {event}, but {change.call!r} caused it", event.call, change.call)
+            found = [change]
+        else:
+            found = [one for one in self._unplaced.get(event.key, ()) if one.may_be(event.value)]
+            if not found:
+                raise _Violation(f"got {event}, which was never written", event.call)
+        if all(one.call.line > (event.call.end_line or 0) for one in found):
+            raise _Violation(f"got {event} before it was written", event.call, found[0].call)
+
+    def _was_there(self, event: Event) -> bool:
+        """Whether the key may have been present before this event removed it."""
+        for change in self.changes.get(event.key, ()):
+            at = place(change.call)
+            is_before = at < event.revision if at is not None else True
+            if change.value != ABSENT and is_before and change.call.line < (event.call.end_line or 0):
+                return True
+        return False
+
+    def _check_gaps(self, watch: _Watch, seen: set[tuple[int, int, str]]) -> None:
+        """Checks that no event is missing, except those that may be missing from the record."""
+        first: dict[int, int] = {}
+        for event in watch.events:
+            first.setdefault(event.partition, event.revision)
+        missing: dict[_At, Call] = {}
+
+        def demand(at: _At, call: Call, low: int) -> None:
+            partition, revision, key = at
+            is_watched = watch.key in (None, key) and low <= revision <= watch.reached.get(partition, 0)
+            if is_watched and at not in seen:
+                missing.setdefault(at, call)
+
+        for at, event in self.deliveries.items():
+            low = first.get(at[0], 1 << 62) if watch.after is None else watch.after + 1
+            demand(at, event.call, low)
+        opened = watch.opened.end_line or 0
+        for (revision, key), change in self.placed.items():
+            partition = self.partitions.get(key, self._only)
+            if partition is not None and change.call.result is not False:
+                low = first.get(partition, 1 << 62) if watch.after is None else watch.after + 1
+                low = 0 if change.call.line > opened and watch.after is None else low
+                demand((partition, revision, key), change.call, low)
+        gap = _gap(watch, missing)
+        if gap is None:
+            return
+        partition, revision, key = gap
+        later = next((one.call for one in watch.events if one.revision > revision), watch.opened)
+        where = f"{key} at revision {revision}" if key != "null" else f"revision {revision}"
+        raise _Violation(
+            f"missed {where}, but got revision {watch.reached[partition]}", later, missing[gap]
+        )
+
+
+def _only_partition(watches: Sequence[_Watch]) -> int | None:
+    """The only partition, if the object is known to have one: a watch says that it is pinned, or no event
+    names a partition."""
+    found = {event.partition for watch in watches for event in watch.delivered}
+    is_one = any(watch.is_pinned for watch in watches) or not any(
+        "partition" in event.call.result for watch in watches for event in watch.delivered
+    )
+    return found.pop() if is_one and len(found) == 1 else None
+
+
+def _gap(watch: _Watch, missing: Iterable[_At]) -> _At | None:
+    """The first missing event, or None. Each ``next`` of unknown outcome excuses one event between those
+    delivered before and after it; if several fit, the one that must come first."""
+    waiting = sorted((*_between(watch, at), at) for at in missing) if watch.losses else []
+    if not waiting:
+        return next(iter(missing), None)
+    for loss in watch.losses:
+        fitting = [one for one in waiting if one[0] <= loss <= one[1]]
+        if fitting:
+            waiting.remove(min(fitting, key=lambda one: one[1]))
+    return waiting[0][2] if waiting else None
+
+
+def _between(watch: _Watch, at: _At) -> tuple[int, int]:
+    """The place of a missing event among the delivered ones: after at least, and at most, how many."""
+    partition, revision, _ = at
+    least, most = 0, len(watch.delivered)
+    for passed, event in enumerate(watch.delivered):
+        if event.partition != partition:
+            continue
+        is_progress = event.kind == PROGRESS
+        if event.revision < revision and not is_progress:
+            least = passed + 1
+        if event.revision > revision or (is_progress and event.revision == revision):
+            most = min(most, passed)
+    return least, most

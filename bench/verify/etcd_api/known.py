@@ -1,0 +1,58 @@
+"""The differences from etcd that ``docs/etcd.md`` lists. The comparison allows these, and no others."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import ceil
+from typing import Any, Final, NamedTuple
+
+from quorate.bench.verify.etcd_api.trials import Mismatch
+from quorate.primitives.types.etcd.wire import Refusal
+
+_TOO_LARGE: Final = [3, "etcdserver: request is too large"]
+_NO_USER: Final = [3, "etcdserver: user name is empty"]
+_OF_RANGES: Final = [[11, Refusal.FUTURE], [11, Refusal.COMPACTED]]
+_OF_PUTS: Final = [[5, Refusal.LEASE_NOT_FOUND], [3, Refusal.KEY_NOT_FOUND]]
+_REMOVED_KEYS_KEPT: Final = 240
+_LEASE_KEYS_A_REVISION: Final = 245
+
+
+class Known(NamedTuple):
+    """A documented difference."""
+
+    row: str
+    """The first cell of its row, under "Limits" or "What differs from etcd"."""
+    trial: str
+    name: str
+    """That of the observation."""
+    instead: Callable[[Mismatch], bool]
+    """Whether Quorate's answer is the one that the row describes."""
+
+
+KNOWN: Final = (
+    Known("a key", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
+    Known(
+        "leases with more than 245 keys", "large_lease", "revisions of the removal",
+        lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_A_REVISION),
+    ),
+    Known(
+        "watches that begin with the oldest revision", "watch_from_compaction", "at it",
+        lambda one: one.picked["keys"] > _REMOVED_KEYS_KEPT and any(oldest for oldest, _ in one.got["ends"]),
+    ),
+    Known("a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True),
+    Known("users and roles", "logins", "watch without a token", lambda one: one.got["stream"] == _NO_USER),
+)
+
+
+def row_of(mismatch: Mismatch) -> str | None:
+    """The row that lists a difference, if one does."""
+    for known in KNOWN:
+        if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch):
+            return known.row
+    return None
+
+
+def row_of_request(name: str, expected: Any, got: Any) -> str | None:
+    """The same for the answers to a random request."""
+    is_known = name == "Txn" and expected in _OF_RANGES and got in _OF_PUTS
+    return "a transaction with two faults" if is_known else None

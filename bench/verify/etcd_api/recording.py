@@ -1,0 +1,36 @@
+"""Keeps what etcd has answered, so that a node can be compared with it where there is no etcd."""
+
+from __future__ import annotations
+
+import gzip
+from ast import literal_eval
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.bench.verify.etcd_api.comparing import Exchanged
+from quorate.bench.verify.etcd_api.requests import Request
+from quorate.bench.verify.etcd_api.trials import Result
+
+
+class Recording(NamedTuple):
+    """A conversation with a new server, and then the short form of trials."""
+
+    seed: int
+    exchanges: list[Exchanged]
+    results: list[Result]
+
+
+def save(path: Path, recording: Recording) -> None:
+    """Writes a compressed file of Python's literals."""
+    exchanges = [(tuple(one.request), one.revision, one.answer) for one in recording.exchanges]
+    text = repr((recording.seed, exchanges, [tuple(result) for result in recording.results]))
+    path.write_bytes(gzip.compress(text.encode(), mtime=0))
+
+
+def load(path: Path) -> Recording:
+    """Reads such a file."""
+    seed, exchanges, results = literal_eval(gzip.decompress(path.read_bytes()).decode())
+    return Recording(
+        seed, [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
+        [Result(*result) for result in results],
+    )

@@ -1,0 +1,218 @@
+"""What a trial works with: a connection, keys of its own, and summaries of answers that can be compared."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from random import Random
+from typing import Any, Final, TypeVar
+from zlib import crc32
+
+from quorate.bench.verify.etcd_api.client import Connection, Stream
+from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode, encode
+
+Observations = Iterator[tuple[str, Any]]
+"""What a trial sees, each with a name. The values depend neither on timing nor on the system."""
+Metadata = Mapping[str, str] | None
+PATIENCE_S: Final = 30.0
+"""The longest wait for something that a server owes, on a busy computer."""
+STEPS_MAX: Final = 128
+"""Of a transaction, by etcd's default."""
+_SERVICES: Final = {
+    "KV": ("Range", "Put", "DeleteRange", "Txn", "Compact"),
+    "Lease": ("LeaseGrant", "LeaseRevoke", "LeaseTimeToLive", "LeaseLeases", "LeaseKeepAlive"),
+    "Watch": ("Watch",), "Maintenance": ("Status", "Alarm"), "Cluster": ("MemberList",),
+    "Auth": ("Authenticate",),
+}
+PATHS: Final = {
+    **{name: f"/etcdserverpb.{service}/{name}" for service, names in _SERVICES.items() for name in names},
+    "Lock": "/v3lockpb.Lock/Lock", "Unlock": "/v3lockpb.Lock/Unlock",
+}
+_FILL_BYTES: Final = 1 << 20
+_SHOWN: Final = 4
+"""Longer lists are summarized."""
+_T = TypeVar("_T")
+
+
+class Refused(Exception):
+    """A call has failed. The arguments are gRPC's status and text."""
+
+
+class Call:
+    """A call with one answer, which may still be under way."""
+
+    def __init__(self, stream: Stream, method: str, fields: Fields) -> None:
+        self.stream: Final = stream
+        self._kind: Final = "Compaction" if method == "Compact" else method
+        stream.send(encode(f"{self._kind}Request", fields), is_end=True)
+
+    def answer(self) -> Message:
+        """Waits for the answer. Raises Refused."""
+        messages = list(self.stream.messages())
+        if self.stream.status:
+            raise Refused(self.stream.status, self.stream.text)
+        return decode(f"{self._kind}Response", messages[0])
+
+
+def digest(values: Sequence[Any]) -> Any:
+    """A short list itself; of a long one its length, its ends and a checksum."""
+    if len(values) <= _SHOWN:
+        return list(values)
+    checksum = crc32(repr(values).encode())
+    return {"length": len(values), "first": values[0], "last": values[-1], "crc": checksum}
+
+
+def step(kind: str, **fields: Any) -> Fields:
+    """A step of a transaction."""
+    return {f"request_{kind}": fields}
+
+
+class Scene:
+    """One trial at one member. Summaries count revisions from the beginning of the trial, so that a
+    difference in one trial causes none in the next."""
+
+    def __init__(self, client: Connection, address: str, name: str, seed: int, *, is_short: bool) -> None:
+        """``is_short``: :meth:`pick` takes the cheapest choice."""
+        self.client: Final = client
+        self.address: Final = address
+        self.random: Final = Random(f"{seed} {name}")
+        self.picked: Final[dict[str, Any]] = {}
+        self._seed: Final = seed
+        self._is_short: Final = is_short
+        self._prefix: Final = name.encode()
+        self.all: Final[Fields] = {"key": self._prefix + b"/", "range_end": self._prefix + b"0"}
+        """The range of the trial's keys."""
+        self._base: Final[int] = self.do("Range", key=self._prefix).header.revision - 1
+
+    def beside(self, client: Connection) -> Scene:
+        """The same trial on another connection. Call it before the first change."""
+        return Scene(client, self.address, self._prefix.decode(), self._seed, is_short=self._is_short)
+
+    def pick(self, what: str, *choices: _T) -> _T:
+        """Chooses by the seed, and notes the choice for the report. Half of all seeds take the first choice,
+        which is the cheapest. The others take turns, so that a few seeds in a row try all."""
+        turns = [*choices[:1] * (len(choices) - 1), *choices[1:]]
+        cycle, turn = divmod(self._seed, len(turns))
+        Random(f"{cycle} {self._prefix!r} {what}").shuffle(turns)
+        choice = self.picked[what] = choices[0] if self._is_short else turns[turn]
+        return choice
+
+    def key(self, number: int) -> bytes:
+        """One of the trial's keys. They are in the order of their numbers."""
+        return b"%b/%06d" % (self._prefix, number)
+
+    def keys(self, first: int, end: int) -> Fields:
+        """A range of them."""
+        return {"key": self.key(first), "range_end": self.key(end)}
+
+    def value(self, size: int) -> bytes:
+        """A value that cannot be compressed."""
+        return self.random.randbytes(size)
+
+    # --- Calls ----------------------------------------------------------------------------------------
+
+    def begin(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Call:
+        """Sends a request, and does not wait for its answer."""
+        return Call(self.client.begin(PATHS[method], metadata), method, fields)
+
+    def do(self, method: str, /, **fields: Any) -> Message:
+        """Makes a call that the trial depends on. Raises Refused."""
+        return self.begin(method, **fields).answer()
+
+    def see(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
+        """Makes a call, and returns its :meth:`outcome`."""
+        return self.outcome(self.begin(method, metadata, **fields))
+
+    def outcome(self, call: Call, *, is_racing: bool = False) -> Any:
+        """The summary of a call's answer, or status and text of its refusal. ``is_racing``: other calls
+        change the revision meanwhile, so the header is left out."""
+        try:
+            summary = self.summary(call.answer())
+        except Refused as refusal:
+            return list(refusal.args)
+        if is_racing:
+            summary.pop("header", None)
+        return summary
+
+    def verdict(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
+        """Makes a call. Returns "answered", or status and text of its refusal."""
+        outcome = self.see(method, metadata, **fields)
+        return outcome if isinstance(outcome, list) else "answered"
+
+    def fill(self, count: int, size: int = 8, **more: Any) -> int:
+        """Puts the first ``count`` keys, with values of ``size`` bytes. Returns the last revision."""
+        width, revision = max(1, min(STEPS_MAX, _FILL_BYTES // size)), 0
+        for first in range(0, count, width):
+            numbers = range(first, min(first + width, count))
+            puts = [step("put", key=self.key(number), value=self.value(size), **more) for number in numbers]
+            revision = self.do("Txn", success=puts).header.revision
+        return revision
+
+    def grant(self, ttl: int) -> int:
+        """Grants a lease, and returns its id."""
+        lease: int = self.do("LeaseGrant", ID=self.random.getrandbits(62) + 1, TTL=ttl).ID
+        return lease
+
+    def http(self, path: str, body: Any = None, headers: Metadata = None) -> tuple[int, Any]:
+        """Status and JSON of the answer to a GET, or to a POST of ``body``."""
+        link = http.client.HTTPConnection(self.address, timeout=PATIENCE_S)
+        try:
+            method, data = ("GET", None) if body is None else ("POST", json.dumps(body))
+            link.request(method, path, data, dict(headers or {}))
+            answer = link.getresponse()
+            return answer.status, json.loads(answer.read())
+        finally:
+            link.close()
+
+    def until(self, is_done: Callable[[], object], seconds: float = PATIENCE_S) -> bool:
+        """Receives until a condition holds. Returns False if the server is silent for ``seconds`` first."""
+        while not is_done():
+            if self.client.is_silent(seconds):
+                return False
+            self.client.receive()
+        return True
+
+    def eventually(self, holds: Callable[[], object]) -> bool:
+        """Repeats a check until it holds. Returns False if it does not within :data:`PATIENCE_S`."""
+        deadline = time.monotonic() + PATIENCE_S
+        while not holds():
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.2)
+        return True
+
+    # --- Summaries ------------------------------------------------------------------------------------
+
+    def relative(self, revision: int) -> int:
+        """A revision as summaries show it: the trial begins at 1."""
+        return revision and revision - self._base
+
+    def entry(self, entry: Message) -> tuple[Any, ...]:
+        """Key, revisions of creation and last change, version, size and checksum of the value, and lease."""
+        value = entry.value
+        revisions = self.relative(entry.create_revision), self.relative(entry.mod_revision)
+        return entry.key, *revisions, entry.version, len(value), crc32(value), entry.lease
+
+    def entries(self, entries: Iterable[Message]) -> Any:
+        """The summary of many entries."""
+        return digest([self.entry(entry) for entry in entries])
+
+    def summary(self, message: Message) -> Fields:
+        """All fields of an answer that have a defined value."""
+        found: Fields = {}
+        for field, value in message.ListFields():
+            if field.name == "header":
+                found["header"] = self.relative(value.revision)
+            elif field.name in ("kvs", "prev_kvs"):
+                found[field.name] = self.entries(value)
+            elif field.name == "prev_kv":
+                found[field.name] = self.entry(value)
+            elif field.name == "responses":
+                found[field.name] = digest([self.summary(one) for one in value])
+            elif field.name.startswith("response_"):
+                found[field.name] = self.summary(value)
+            else:
+                found[field.name] = value if isinstance(value, (int, str, bytes)) else digest(list(value))
+        return found

@@ -1,0 +1,74 @@
+"""Adds a group to a running cluster and removes one, again and again, while clients hold things of every kind
+and count in many names. No client may lose anything, and each addition must count once.
+
+``python -m quorate.bench.holding --url quorate://127.0.0.1:7400 --minutes 20``
+
+It changes the cluster's groups, and leaves its names behind: use a cluster for trials.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.bench.harness.programs.arguments import count, number, option
+from quorate.bench.harness.programs.ending import failing_in_one_line
+from quorate.bench.verify.holding.holders import Holders
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.router.blocking.client import connect as connect_blocking
+
+PAUSES_SECONDS: Final = (0, 1, 5, 12, 35)
+"""After a change: slots return at once, and before or after idle rows and leases have expired."""
+
+
+def _command(url: str, *words: str) -> None:
+    done = subprocess.run(
+        [sys.executable, "-P", "-m", "quorate", "--url", url, *words], capture_output=True, text=True,
+        check=False,
+    )
+    if done.returncode:
+        raise RuntimeError(f"quorate {' '.join(words)}: {done.stderr[-300:]}")
+
+
+def change_groups(url: str, turn: int, dice: random.Random) -> None:
+    """Adds a group in even turns. In odd ones it removes the newest group, or any."""
+    if turn % 2 == 0:
+        _command(url, "group", "add")
+        return
+    with connect_blocking(url) as client:
+        groups = sorted(set(client.shard_map().owners))
+    _command(url, "group", "remove", str(dice.choice((groups[-1], dice.choice(groups)))))
+
+
+def main(arguments: Sequence[str] | None = None) -> None:
+    """The command line."""
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.holding", description=__doc__)
+    option(parser, "--url", "the cluster", required=True)
+    option(parser, "--minutes", "how long groups come and go", type=number, default=20)
+    option(parser, "--clients", "on trio, on asyncio and in threads, in turn", type=count, default=20)
+    option(parser, "--things", "that they hold together", type=count, default=1000)
+    option(parser, "--names", "counters that they use together", type=count, default=10_000)
+    option(parser, "--session-timeout", "in seconds", type=number, default=10)
+    option(parser, "--seed", "of the changes and pauses", type=int, default=0)
+    options = parser.parse_args(arguments)
+    if options.things < options.clients:
+        parser.error(f"--things {options.things}: give at least one to each of {options.clients} clients")
+    holders = Holders(options.url, options.clients, options.things, options.names, options.session_timeout)
+    dice, turn = random.Random(options.seed), 0
+    with failing_in_one_line("holding", HistoryViolation), holders.running():
+        end = time.monotonic() + options.minutes * 60
+        while time.monotonic() < end or turn % 2:
+            change_groups(options.url, turn, dice)
+            time.sleep(max(0, min(dice.choice(PAUSES_SECONDS), end - time.monotonic())))
+            holders.check()
+            turn += 1
+    print(f"{turn // 2} groups came and went during {holders.calls} additions; nothing is lost")
+
+
+if __name__ == "__main__":
+    main()

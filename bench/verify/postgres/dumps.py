@@ -1,0 +1,64 @@
+"""Runs of ``pg_dump`` that last as long as their caller wants, and their restores."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.load.runs.scratch import COMMAND, environment
+from quorate.bench.verify.postgres.processes import Processes
+from quorate.bench.verify.postgres.relay import Relay
+from quorate.bench.verify.postgres.server import OWNER, Postgres, url_of
+from quorate.bench.verify.postgres.site import wait_until
+from quorate.bench.verify.postgres.writing import check_cluster
+
+_LOCKS: Final = """
+SELECT 1 FROM pg_locks JOIN pg_stat_activity USING (pid) JOIN pg_class ON pg_class.oid = relation
+WHERE application_name = 'pg_dump' AND relname = 'journal'
+"""
+
+
+@contextmanager
+def a_slow_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
+    """A dump that stalls once it has locked the journal, and goes on when the block ends. Yields its
+    directory. Raises RuntimeError."""
+    path = server.folder / name
+    with ThreadPoolExecutor(1) as pool, closing(Relay(server.port)) as relay:
+        options = "-Fd", "-Z0", "--no-sync", f"--jobs={jobs}", "-f", str(path), "-d", url_of(relay.port)
+        dumped = pool.submit(server.run, "pg_dump", *options)
+        wait_until(lambda: dumped.done() or server.sql(_LOCKS), "pg_dump has locked the journal")
+        relay.hold()
+        if not server.sql(_LOCKS):
+            relay.heal()
+            dumped.result()
+            raise RuntimeError("pg_dump has ended before it could be held up: choose a larger --store")
+        yield path
+        relay.heal()
+        dumped.result()
+
+
+def check_restore(
+    dump: Path, acknowledged: Mapping[int, int], server: Postgres, port: int, folder: Path
+) -> None:
+    """Restores a dump into a server of no other use, recovers it, and checks that a process at ``port`` has
+    the writes that were acknowledged before the dump began. Deletes the dump. Raises RuntimeError."""
+    server.sql(f"DROP DATABASE {OWNER} (FORCE); CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
+    server.run("pg_restore", "--exit-on-error", "-d", server.url, str(dump))
+    shutil.rmtree(dump)
+    recovered = subprocess.run(
+        [*COMMAND, "recover", "--database", server.url, "--yes"], capture_output=True, text=True, check=False,
+        env=environment(),
+    )
+    if recovered.returncode:
+        raise RuntimeError(f"{dump.name} cannot be recovered: {recovered.stderr.strip()}")
+    processes = Processes(server.url, folder, port, count=1)
+    try:
+        processes.start(0)
+        check_cluster(processes.url, acknowledged)
+    finally:
+        processes.stop()

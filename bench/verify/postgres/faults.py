@@ -1,0 +1,171 @@
+"""The faults of a cluster on PostgreSQL, by name. Each function injects one, and heals it."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Callable
+from random import Random
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.postgres.site import Site, wait_until
+from quorate.router.blocking.client import connect
+
+TAKEOVER: Final = r"this process is active"
+REPAIR: Final = r"the database had lost (\d+) records"
+"""Patterns of the processes' logs."""
+
+
+def _until_takeover_or_not(site: Site, random: Random, active: int) -> None:
+    """Usually waits until another process serves. Otherwise it returns at about the time of the takeover, so
+    that the two race."""
+    if random.randrange(3):
+        site.processes.active(besides=active)
+        time.sleep(random.uniform(0.0, 2.0))
+    else:
+        time.sleep(random.uniform(1.8, 2.3))
+
+
+def _end(site: Site, random: Random, active: int, how: signal.Signals) -> None:
+    code = site.processes.end(active, how)
+    if how == signal.SIGTERM and code:
+        raise RuntimeError(f"p{active} ended with code {code} after TERM")
+    time.sleep(random.uniform(0.0, 3.0))
+    site.start(active)
+
+
+def kill(site: Site, random: Random, active: int) -> None:
+    """Kills the active process, and starts it again."""
+    _end(site, random, active, signal.SIGKILL)
+
+
+def term(site: Site, random: Random, active: int) -> None:
+    """Stops the active process by TERM, and starts it again."""
+    _end(site, random, active, signal.SIGTERM)
+
+
+def freeze(site: Site, random: Random, active: int) -> None:
+    """Freezes the active process."""
+    process = site.processes.running[active].process
+    process.send_signal(signal.SIGSTOP)
+    _until_takeover_or_not(site, random, active)
+    process.send_signal(signal.SIGCONT)
+
+
+def drop(site: Site, random: Random, active: int) -> None:
+    """Ends each connection from the active process to the database. Clients still reach the process."""
+    site.relays[active].drop()
+    _until_takeover_or_not(site, random, active)
+    site.relays[active].heal()
+
+
+def black_hole(site: Site, random: Random, active: int) -> None:
+    """Holds back all bytes between the active process and the database, and delivers them late."""
+    site.relays[active].hold()
+    _until_takeover_or_not(site, random, active)
+    site.relays[active].heal()
+
+
+def lost_answers(site: Site, random: Random, active: int) -> None:
+    """The database commits what the active process sends, but some answers are lost. The last one is lost in
+    silence, and the others with their connections."""
+    relay = site.relays[active]
+    for left in reversed(range(random.randint(3, 8))):
+        time.sleep(random.uniform(0.05, 0.4))
+        before = relay.lost_answers
+
+        def has_lost_one(before: int = before, then_end: bool = bool(left)) -> bool:
+            relay.lose_answers(then_end=then_end)  # Again, since the process may have had no connection.
+            return relay.lost_answers > before
+
+        wait_until(has_lost_one, "an answer is lost")
+    time.sleep(3.0)
+
+
+def crash(site: Site, random: Random, active: int) -> None:
+    """Crashes PostgreSQL and starts it again. Sometimes the active process dies with it."""
+    site.server.stop(signal.SIGQUIT)
+    if random.randrange(2):
+        kill(site, random, active)
+    else:
+        time.sleep(random.uniform(0.0, 3.0))
+    site.server.start()
+
+
+def sync_failover(site: Site, random: Random, active: int) -> None:
+    """Promotes a synchronous replica while commits wait for it. Sometimes the active process dies, too."""
+    replica = site.add_replica(is_synchronous=True)
+    time.sleep(random.uniform(0.5, 1.5))
+    site.replication.hold()
+    time.sleep(random.uniform(0.0, 3.0))
+    dies = random.randrange(2)
+    if dies:
+        site.processes.end(active, signal.SIGKILL)
+    site.fail_over(replica)
+    if dies:
+        site.start(active)
+
+
+def async_failover(site: Site, random: Random, active: int) -> None:
+    """Promotes a replica that lacks acknowledged records, and waits until they were sent again."""
+    replica, repairs = site.add_replica(is_synchronous=False), len(site.logged(REPAIR))
+    site.replication.hold()
+    time.sleep(random.uniform(1.0, 2.5))
+    site.fail_over(replica)
+    wait_until(lambda: len(site.logged(REPAIR)) > repairs, "the active process has sent lost records again")
+
+
+def kill_pooler(site: Site, random: Random, active: int) -> None:
+    """Kills pgbouncer, and starts it again."""
+    if site.pooler is None:
+        raise RuntimeError("this site has no pgbouncer")
+    site.pooler.close()
+    time.sleep(random.uniform(0.0, 3.0))
+    site.pooler.start()
+
+
+def churn(site: Site, random: Random, active: int) -> None:
+    """Writes until the journal has deleted all records that it has now, and vacuums it."""
+    newest = site.server.sql("SELECT max(seq) FROM quorate.journal")
+    with connect(site.processes.url) as client:
+
+        def is_deleted() -> bool:
+            for _ in range(5):
+                client.value("churn").set(os.urandom(1_000_000))
+            return site.server.sql(f"SELECT min(seq) > {newest} FROM quorate.journal") == "t"
+
+        wait_until(is_deleted, "the journal has deleted its records")
+    site.server.sql("VACUUM quorate.journal, quorate.processes")
+
+
+Fault = Callable[[Site, Random, int], None]
+"""The number is that of the active process. Raises RuntimeError."""
+
+
+class Theme(NamedTuple):
+    """The faults of an episode, and the site that they need."""
+
+    faults: tuple[Fault, ...]
+    options: tuple[str, ...] = ()
+    """For all processes."""
+    is_pooled: bool = False
+
+
+OF_THE_SERVER: Final = (crash, sync_failover, async_failover)
+"""These disturb the neighbours by themselves."""
+_OF_PROCESSES: Final = (kill, term, freeze, drop, black_hole, lost_answers)
+THEMES: Final = {
+    "kill": Theme((kill,)),
+    "term": Theme((term,)),
+    "freeze": Theme((freeze,)),
+    "drop": Theme((drop,)),
+    "black-hole": Theme((black_hole,)),
+    "lost-answers": Theme((lost_answers,)),
+    "churn": Theme((churn,)),
+    "pgbouncer": Theme((*_OF_PROCESSES, crash, kill_pooler), is_pooled=True),
+    "crash": Theme((crash,)),
+    "sync-failover": Theme((sync_failover,), ("--database-failover", "lossless")),
+    "async-failover": Theme((async_failover,)),
+    "mixed": Theme((*_OF_PROCESSES, churn, crash, async_failover)),
+}

@@ -1,0 +1,79 @@
+"""Processes of ``quorate serve --database`` on loopback, numbered from 0."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
+from quorate.bench.load.runs.scratch import CODE
+
+_PAUSE_S: Final = 0.02
+
+
+class Processes:
+    """The processes of one cluster. Process ``n`` listens at ``port + n``."""
+
+    def __init__(self, database: str, folder: Path, port: int, *options: str, count: int = 3) -> None:
+        """``folder`` gets their logs. ``options`` are for all of them."""
+        self.database: Final = database
+        self.folder: Final = folder
+        self.addresses: Final = [f"127.0.0.1:{port + number}" for number in range(count)]
+        self._options: Final = options
+        self.running: Final[dict[int, NodeProcess]] = {}
+
+    @property
+    def url(self) -> str:
+        """For clients."""
+        return f"quorate://{','.join(self.addresses)}"
+
+    def launch(
+        self, number: int, *options: str, database: str | None = None, code: Path = CODE
+    ) -> NodeProcess:
+        """Starts a process, and does not wait for it. ``code``: the packages of another release."""
+        arguments: Sequence[str] = [
+            "--database", database or self.database, "--name", f"p{number}",
+            "--listen", self.addresses[number], *self._options, *options,
+        ]
+        process = NodeProcess(arguments, self.folder / f"p{number}.log", log_level="info", code=code)
+        self.running[number] = process
+        return process
+
+    def start(self, number: int, *options: str, database: str | None = None) -> NodeProcess:
+        """Starts a process, and waits until it serves or stands by. Raises RuntimeError."""
+        process = self.launch(number, *options, database=database)
+        process.wait_until_ready()
+        return process
+
+    def active(self, *, besides: int | None = None) -> int:
+        """Waits until a process other than ``besides`` has last said that it serves, and returns it. Raises
+        RuntimeError."""
+        deadline = time.monotonic() + START_SECONDS
+        while time.monotonic() < deadline:
+            for number in self.running:
+                if number != besides and self._serves(number):
+                    return number
+            time.sleep(_PAUSE_S)
+        raise RuntimeError(f"no process serves: {self.last_words()}")
+
+    def last_words(self) -> dict[int, str]:
+        """The last line in the log of each process."""
+        return {number: process.last_words() for number, process in self.running.items()}
+
+    def end(self, number: int, how: signal.Signals = signal.SIGTERM) -> int:
+        """Ends a process, also a frozen one, and returns its exit code."""
+        process = self.running.pop(number)
+        if how != signal.SIGKILL:
+            process.process.send_signal(signal.SIGCONT)
+        return process.end(how)
+
+    def stop(self) -> None:
+        """Ends all processes, the standbys first, so that none takes over."""
+        for number in sorted(self.running, key=self._serves):
+            self.end(number)
+
+    def _serves(self, number: int) -> bool:
+        return self.running[number].last_line().startswith("ready:")

@@ -1,0 +1,138 @@
+"""A PostgreSQL server and the processes of a cluster, each behind a relay of its own."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import signal
+import socket
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.verify.postgres.pooler import Pooler
+from quorate.bench.verify.postgres.processes import Processes
+from quorate.bench.verify.postgres.relay import HOST, Relay
+from quorate.bench.verify.postgres.server import Postgres, url_of
+
+COUNT: Final = 3
+"""Processes of a site."""
+WAIT_S: Final = 60.0
+"""A wait for what must happen fails after this time."""
+QUICK: Final = {"fsync": "off", "shared_buffers": "32MB"}
+"""Settings of a server. Its crash leaves the system's cache whole, so it need not wait for the disk."""
+_PAUSE_S: Final = 0.05
+
+
+def wait_until(holds: Callable[[], object], what: str) -> None:
+    """Waits until a condition holds. Raises RuntimeError, which names ``what``."""
+    deadline = time.monotonic() + WAIT_S
+    while not holds():
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"waited {WAIT_S:g} s in vain until {what}")
+        time.sleep(_PAUSE_S)
+
+
+@contextmanager
+def some_ports() -> Iterator[int]:
+    """The first of nine ports in a row. They stay reserved while their servers are down or stand by."""
+    port = free_port(range(10))
+    with socket.create_server((HOST, port)):
+        yield port + 1
+
+
+def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
+    """Starts a replica that streams through ``link``, and waits until it has all that was committed before.
+    Raises RuntimeError."""
+    source = f"host={HOST} port={link.port} user=postgres"
+    replica = Postgres(port, {**primary.settings, "primary_conninfo": source}, primary=primary)
+    try:
+        if is_synchronous:
+            primary.sql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")
+        state = "sync" if is_synchronous else "async"
+        streams = f"SELECT 1 FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = '{state}'"
+        wait_until(lambda: primary.sql(streams), "the replica streams")
+        written = primary.sql("SELECT pg_current_wal_flush_lsn()")
+        wait_until(lambda: primary.sql(f"{streams} AND flush_lsn >= '{written}'"), "the replica caught up")
+    except BaseException:
+        replica.close()
+        raise
+    return replica
+
+
+class Site:
+    """What faults act on. A process finds the present primary at its relay, as at a floating address."""
+
+    def __init__(self, stack: ExitStack, folder: Path, *options: str, is_pooled: bool = False) -> None:
+        """Starts everything, and ``stack`` ends it. ``folder`` gets the logs and caches. ``options`` are for
+        all processes. Raises RuntimeError."""
+        self._stack: Final = stack
+        self._folder: Final = folder
+        port = stack.enter_context(some_ports())
+        settings: Mapping[str, str] = {**QUICK, "wal_keep_size": "512MB", "wal_level": "logical"}
+        self.server = stack.enter_context(closing(Postgres(port + COUNT, settings)))
+        stack.callback(self._keep_log)
+        self._spare_port = port + COUNT + 1
+        self.free_port: Final = port + COUNT + 3
+        """The first of two."""
+        self.pooler: Final = Pooler(self.server, port + COUNT + 2) if is_pooled else None
+        if self.pooler is not None:
+            stack.callback(self.pooler.close)
+        target = (self.pooler or self.server).port
+        self.relays: Final = [stack.enter_context(closing(Relay(target))) for _ in range(COUNT)]
+        self.replication: Final = stack.enter_context(closing(Relay(self.server.port)))
+        """Between the primary and its replica."""
+        self.processes: Final = Processes(self.server.url, folder, port, *options, count=COUNT)
+        stack.callback(self.processes.stop)
+
+    def start(self, number: int) -> None:
+        """Starts a process with the cache of its former start, and does not wait for it."""
+        cache = self._folder / f"cache-{number}"
+        self.processes.launch(number, "--data", str(cache), database=url_of(self.relays[number].port))
+
+    def settle(self) -> int:
+        """Waits until one process serves and all others stand by, and returns it. Raises RuntimeError."""
+        roles: list[str] = []
+
+        def is_settled() -> bool:
+            roles.clear()
+            for number, one in sorted(self.processes.running.items()):
+                if (code := one.process.poll()) is not None:
+                    raise RuntimeError(f"p{number} ended by itself with code {code}: {one.last_words()}")
+                roles.append(one.last_line().partition(":")[0])
+            return sorted(roles) == ["ready", *["standby"] * (COUNT - 1)]
+
+        wait_until(is_settled, "one process serves and the others stand by")
+        return roles.index("ready")
+
+    def logged(self, pattern: str) -> list[str]:
+        """The matches of a regular expression in the logs of all starts."""
+        logs = sorted(self._folder.glob("p?.log"))
+        return [found for log in logs for found in re.findall(pattern, log.read_text(errors="replace"))]
+
+    def add_replica(self, *, is_synchronous: bool) -> Postgres:
+        """Starts a replica of the present primary. Raises RuntimeError."""
+        replica = replica_of(self.server, self._spare_port, self.replication, is_synchronous=is_synchronous)
+        self._stack.callback(replica.close)
+        self._stack.callback(self._keep_log)
+        return replica
+
+    def fail_over(self, replica: Postgres) -> None:
+        """Crashes the primary and promotes its replica. What the replica has not received is lost."""
+        self.server.stop(signal.SIGQUIT)
+        self.replication.drop()
+        self._keep_log()
+        self.server.close()
+        replica.promote()
+        self.server, self._spare_port = replica, self.server.port
+        for relay in (*self.relays, self.replication):
+            relay.target = replica.port
+        self.replication.heal()
+
+    def _keep_log(self) -> None:
+        log = self.server.folder / "log"
+        if log.exists():
+            shutil.copy(log, self._folder / f"{self.server.folder.name}.log")

@@ -1,0 +1,84 @@
+"""How long the calls of a lock's holder wait when the active process ends."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from pathlib import Path
+from random import Random
+from statistics import median
+from typing import Final
+
+import trio
+
+from quorate.bench.verify.postgres.processes import Processes
+from quorate.bench.verify.postgres.server import Postgres
+from quorate.bench.verify.postgres.site import WAIT_S, some_ports
+from quorate.router.client.client import connect
+
+TARGETS_S: Final = {signal.SIGKILL: 3.0, signal.SIGTERM: 1.0}
+CALM_S: Final = (1.0, 2.0)
+"""Before each signal."""
+PAUSE_S: Final = 0.005
+"""Between the holder's calls."""
+
+
+def measure(trials: int, callers: int, folder: Path, say: Callable[[str], None]) -> None:
+    """Reports the waits, without load and beside ``callers`` that write without a pause. Raises RuntimeError
+    if the holder loses its lock or an addition."""
+    from quorate.bench.harness.nodes.beside import Beside  # It needs the extra ``bench``.
+
+    with ExitStack() as stack:
+        port = stack.enter_context(some_ports())
+        server = stack.enter_context(closing(Postgres(port + 2)))
+        processes = Processes(server.url, folder, port, count=2)
+        stack.callback(processes.stop)
+        for number in range(2):
+            _start(processes, number)
+        for load in ("idle", f"{callers} callers"):
+            if load != "idle":
+                stack.enter_context(Beside(processes.url, callers, 0.0))
+            for how, target_s in TARGETS_S.items():
+                waits = trio.run(_waits, processes, how, trials)
+                say(
+                    f"{how.name.removeprefix('SIG')}, {load}: median {median(waits):.2f} s, longest "
+                    f"{max(waits):.2f} s of {trials} (target {target_s:g} s); the lock was kept"
+                )
+
+
+def _start(processes: Processes, number: int) -> None:
+    processes.start(number, "--data", str(processes.folder / f"cache-{number}"))
+
+
+async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list[float]:
+    """For each trial, the longest call from the signal until the next process serves."""
+    random, waits = Random(how), list[float]()
+    async with connect(processes.url) as client:
+        lock, counter = client.lock("held"), client.counter("calls")
+        async with lock as grant:
+            count = await counter.get()
+            for _ in range(trials):
+                await trio.sleep(random.uniform(*CALM_S))
+                active, longest = await trio.to_thread.run_sync(processes.active), 0.0
+                process = processes.running[active].process
+                process.send_signal(how)
+                has_ended = False
+                while not has_ended:  # The last call begins after the end of the process.
+                    has_ended, began = process.poll() is not None, time.monotonic()
+                    count += 1
+                    found = None
+                    with trio.move_on_after(WAIT_S):
+                        found = await counter.add(1)
+                    if found != count:
+                        raise RuntimeError(f"addition {count} returned {found} after {how.name}")
+                    longest = max(longest, time.monotonic() - began)
+                    await trio.sleep(PAUSE_S)
+                waits.append(longest)
+                holder = await lock.holder()
+                if holder is None or holder.token != grant.token:
+                    raise RuntimeError(f"the lock was lost after {how.name}")
+                processes.end(active)
+                await trio.to_thread.run_sync(_start, processes, active)
+    return waits

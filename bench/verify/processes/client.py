@@ -1,0 +1,328 @@
+"""The clients' process: runs the workloads and records their calls.
+
+It reads requests from standard input, one JSON object with ``id`` and ``do`` a line, and answers on standard
+output, where it also reports counts of calls ten times a second. It ends when its input does.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from io import TextIOWrapper
+from pathlib import Path
+from random import Random
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.verify.processes.recorder import Counts, LiveRecorder
+from quorate.bench.verify.streams.trio_runtime import TrioRuntime
+from quorate.bench.verify.workloads.catalog import WORKLOADS
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import Client, connect
+
+RECORDED: Final = [name for name, workload in sorted(WORKLOADS.items()) if workload.IS_RECORDED]
+"""Workloads that run here: those whose histories the checker can judge."""
+OBJECT_SECONDS: Final = 8.0
+"""After this time a workload goes on with a new object, which keeps each history short enough to judge."""
+CALLERS: Final = 3
+"""Of each workload."""
+PAUSE: Final = 0.06
+"""Seconds between the calls of a caller, on average, unless a plan names others."""
+PAUSE_AFTER_UNKNOWN: Final = 1.0
+"""Each call of unknown outcome makes a history more expensive to judge; this limits their number."""
+LOOK_SECONDS: Final = 0.05
+"""Between looks for leases that may be lost."""
+SESSION_SECONDS: Final = (4.0, 10.0, 4.0)
+"""The session timeout of each client."""
+STOP_SECONDS: Final = 30.0
+"""Within this time all calls must end in a healed cluster; no workload holds or waits longer."""
+VIOLATIONS_MAX: Final = 20
+"""How many are reported; one may cause many others."""
+STORM_SECONDS: Final = 0.3
+"""Between transfers of leadership."""
+COUNT_SECONDS: Final = 0.1
+
+
+class Series:
+    """One workload, on a new object every few seconds, with one history."""
+
+    def __init__(self, kind: type[Workload], clients: list[Client], recorder: LiveRecorder) -> None:
+        self.name: Final = kind.NAME
+        self.recorder: Final = recorder
+        self.clients: Final = [
+            RecordingClient(client.namespace, client, recorder, f"s{number}", [self.name], recorder.granted)
+            for number, client in enumerate(clients)
+        ]
+        self.workloads: Final[list[Workload]] = []
+        self._kind: Final = kind
+        self._began: Final = time.monotonic()
+
+    def current(self) -> Workload:
+        """The workload on the present object."""
+        number = int((time.monotonic() - self._began) / OBJECT_SECONDS)
+        while len(self.workloads) <= number:
+            self.workloads.append(self._kind(f"{self.name}/{len(self.workloads)}"))
+        return self.workloads[number]
+
+
+class Load:
+    """All workloads and their callers."""
+
+    def __init__(
+        self, clients: list[Client], directory: Path, names: list[str], seed: int, *, pause: float,
+        has_limits: bool,
+    ) -> None:
+        self._pause: Final = pause
+        self._has_limits: Final = has_limits
+        self.counts: Final = Counts()
+        self.hung: list[str] = []
+        """Calls that did not end in a healed cluster."""
+        self.violations: Final[list[str]] = []
+        """What the workloads themselves found wrong."""
+        self._random: Final = Random(seed)
+        self._files: Final[list[TextIOWrapper]] = []
+        began = time.monotonic_ns()
+        self._series: Final = [
+            Series(WORKLOADS[name], clients, self._recorder(directory / f"{name}.jsonl", began, name, seed))
+            for name in names
+        ]
+        self._stopping = False
+        self._running = len(names) * CALLERS
+        self._idle: Final = trio.Event()
+        self._scope: Final = trio.CancelScope()
+        self._finished: Final = trio.Event()
+
+    def _recorder(self, path: Path, began_ns: int, workload: str, seed: int) -> LiveRecorder:
+        file = path.open("w", encoding="utf-8")
+        self._files.append(file)
+
+        def now_us() -> int:
+            return (time.monotonic_ns() - began_ns) // 1000
+
+        return LiveRecorder(file.write, now_us, self.counts, workload, suite="processes", seed=seed)
+
+    async def run(self) -> None:
+        """Calls until :meth:`stop`."""
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._record_expiries)
+                for series in self._series:
+                    for number in range(CALLERS):
+                        random = Random(f"{self._random.random()} {series.name} {number}")
+                        nursery.start_soon(self._call, series, number, random)
+        self._finished.set()
+
+    async def _call(self, series: Series, number: int, random: Random) -> None:
+        client = series.clients[number % len(series.clients)]
+        runtime = TrioRuntime(random, has_limits=self._has_limits)
+        while not self._stopping:
+            unknown = series.recorder.unknown
+            await self._judged(series.current().call(client, runtime))
+            pause = PAUSE_AFTER_UNKNOWN if series.recorder.unknown > unknown else 0.0
+            await trio.sleep(pause + random.expovariate(1 / self._pause))
+        self._running -= 1
+        if not self._running:
+            self._idle.set()
+
+    async def _judged(self, call: Awaitable[None]) -> None:
+        try:
+            await call
+        except HistoryViolation as violation:
+            if len(self.violations) < VIOLATIONS_MAX:
+                self.violations.append(str(violation))
+
+    async def _record_expiries(self) -> None:
+        while True:
+            await trio.sleep(LOOK_SECONDS)
+            for series in self._series:
+                series.recorder.record_expiries()
+
+    async def stop(self) -> None:
+        """Ends the callers in a healed cluster, notes calls that do not end, and has each workload judge its
+        outcome."""
+        self._stopping = True
+        with trio.move_on_after(STOP_SECONDS) as scope:
+            await self._idle.wait()
+        if scope.cancelled_caught:
+            self.hung += [call for series in self._series for call in series.recorder.open_calls()]
+        self._scope.cancel()
+        await self._finished.wait()
+        async with trio.open_nursery() as nursery:
+            for series in self._series:
+                nursery.start_soon(self._finish, series)
+
+    async def _finish(self, series: Series) -> None:
+        runtime = TrioRuntime(Random(series.name))
+        with trio.move_on_after(STOP_SECONDS) as scope:
+            async with trio.open_nursery() as nursery:
+                for workload in series.workloads:
+                    nursery.start_soon(self._judged, workload.finish(series.clients[0], runtime))
+        if scope.cancelled_caught:
+            self.hung.append(f"the final reads of {series.name}")
+
+    def close(self) -> None:
+        """Closes the histories."""
+        for file in self._files:
+            file.close()
+
+
+class Control:
+    """Requests of the harness other than load."""
+
+    def __init__(self, client: Client, load: Load, random: Random) -> None:
+        self._client: Final = client
+        self._load: Final = load
+        self._random: Final = random
+        self.storm: trio.CancelScope | None = None
+
+    async def leaders(self) -> dict[str, Any]:
+        """The name of each group's leader's node."""
+        status = await self._client.status()
+        names = {node["node"]: node["name"] for node in status["nodes"]}
+        return {"leaders": {str(group["group"]): names.get(group["leader"]) for group in status["groups"]}}
+
+    async def write(self) -> dict[str, Any]:
+        """Writes to every partition of a map."""
+        entries = self._client.map("progress")
+        async with trio.open_nursery() as nursery:
+            for key in range(64):
+                nursery.start_soon(entries.put, key, key)
+        return {}
+
+    async def hashes(self) -> dict[str, Any]:
+        """The groups whose replicas have different states, and nodes that did not answer."""
+        status = await self._client.status(hashes=True)
+        found: dict[int, set[tuple[int, bytes]]] = {}
+        for row in status["hashes"]:
+            found.setdefault(row["group"], set()).add((row["revision"], row["hash"]))
+        names = {node["node"]: node["name"] for node in status["nodes"]}
+        return {
+            "ready": status["ready"],
+            "missing": [[group, names.get(node)] for group, node in status["hashes_missing"]],
+            "differing": [group for group, hashes in found.items() if len(hashes) > 1],
+            "away": [node["name"] for node in status["nodes"]
+                     if not node["connected"] and node["node"] != status["node"]],
+        }
+
+    async def storms(self, nursery: trio.Nursery, on: bool) -> dict[str, Any]:
+        """Begins or ends a storm of leadership transfers."""
+        if self.storm is not None:
+            self.storm.cancel()
+            self.storm = None
+        if on:
+            self.storm = await nursery.start(self._storm)
+        return {}
+
+    async def _storm(self, task_status: trio.TaskStatus[trio.CancelScope]) -> None:
+        with trio.CancelScope() as scope:
+            task_status.started(scope)
+            while True:
+                with trio.move_on_after(2):
+                    try:
+                        status = await self._client.status()
+                        group = self._random.choice(status["groups"])["group"]
+                        node = self._random.choice(status["nodes"])["node"]
+                        await self._client.admin("group-transfer", group, node)
+                    except QuorateError:
+                        pass  # The group's leader is not in reach: try another group.
+                await trio.sleep(STORM_SECONDS)
+
+
+async def _lines() -> AsyncIterator[dict[str, Any]]:
+    stdin = trio.lowlevel.FdStream(os.dup(0))
+    rest = b""
+    async for data in stdin:
+        *lines, rest = (rest + data).split(b"\n")
+        for line in lines:
+            yield json.loads(line)
+
+
+def say(message: Mapping[str, Any]) -> None:
+    """Prints a message as a line of JSON."""
+    print(json.dumps(message), flush=True)
+
+
+async def _count(load: Load) -> None:
+    while True:
+        await trio.sleep(COUNT_SECONDS)
+        say({"counts": load.counts.taken()})
+
+
+@asynccontextmanager
+async def _clients(url: str) -> AsyncIterator[list[Client]]:
+    async with AsyncExitStack() as stack:
+        yield [
+            await stack.enter_async_context(connect(url, session_timeout=seconds))
+            for seconds in SESSION_SECONDS
+        ]
+
+
+async def serve(
+    url: str, directory: Path, names: list[str], seed: int, pause: float, has_limits: bool
+) -> None:
+    """Handles requests until the input ends."""
+    async with _clients(url) as clients, connect(url) as own:
+        load = Load(clients, directory, names, seed, pause=pause, has_limits=has_limits)
+        control = Control(own, load, Random(seed))
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(load.run)
+                nursery.start_soon(_count, load)
+                async for request in _lines():
+                    nursery.start_soon(_answer, nursery, load, control, request)
+                nursery.cancel_scope.cancel()
+        finally:
+            load.close()
+
+
+async def _answer(nursery: trio.Nursery, load: Load, control: Control, request: dict[str, Any]) -> None:
+    what = request["do"]
+    do: dict[str, Callable[[], Any]] = {
+        "leaders": control.leaders, "write": control.write, "hashes": control.hashes,
+        "storm": partial(control.storms, nursery, True), "calm": partial(control.storms, nursery, False),
+    }
+    reply: dict[str, Any] = {"id": request["id"]}
+    if what == "stop":
+        await load.stop()
+        say({**reply, "hung": load.hung, "violations": load.violations, "counts": load.counts.taken()})
+        return
+    with trio.move_on_after(request["seconds"]) as scope:
+        try:
+            reply |= await do[what]()
+        except QuorateError as error:
+            reply["error"] = f"{type(error).__name__}: {error}"
+    if scope.cancelled_caught:
+        reply["error"] = f"nothing within {request['seconds']} s"
+    say(reply)
+
+
+def main() -> None:
+    """The command line, used by the harness alone."""
+    parser = argparse.ArgumentParser(
+        prog="python -m quorate.bench.verify.processes.client", description=__doc__
+    )
+    parser.add_argument("--url", required=True)
+    parser.add_argument("--directory", type=Path, required=True)
+    parser.add_argument("--workloads", required=True)
+    parser.add_argument("--seed", type=int, required=True)
+    parser.add_argument("--pause", type=float, required=True)
+    parser.add_argument("--no-limits", action="store_true")
+    arguments = parser.parse_args()
+    names = arguments.workloads.split(",")
+    trio.run(
+        serve, arguments.url, arguments.directory, names, arguments.seed, arguments.pause,
+        not arguments.no_limits,
+    )
+
+
+if __name__ == "__main__":
+    main()

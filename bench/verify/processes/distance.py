@@ -1,0 +1,107 @@
+"""``python -m quorate.bench.processes distance``: three nodes that are far apart, on a network that loses
+packets. Counts the elections under load, and then measures how long the loss of a node stops writes."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import tempfile
+import time
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.bench.verify.processes.faults_machine import QUEUE, start_holder
+from quorate.bench.verify.processes.gap import NAMES, acknowledgements, at, probe_lines, probing
+from quorate.bench.verify.processes.network import Network, a_network
+from quorate.bench.verify.processes.nodes import Cluster, a_cluster
+
+SETTLE_SECONDS: Final = 15.0
+"""For the leaders to reach their preferred nodes, which takes elections, too."""
+DOWN_SECONDS: Final = 20.0
+START_SECONDS: Final = 600.0
+"""For the load to find a name in each group."""
+
+
+def parser() -> argparse.ArgumentParser:
+    """The parser of this command."""
+    made = argparse.ArgumentParser(prog="python -m quorate.bench.processes distance", description=__doc__)
+    made.add_argument("--round-trip", type=float, default=400, metavar="MS", help="between two nodes (400)")
+    made.add_argument("--loss", type=float, default=1, metavar="PERCENT", help="in each direction (1)")
+    made.add_argument("--election", default="2s", help="for `quorate cluster timing` (2s)")
+    made.add_argument("--groups", type=int, default=16)
+    made.add_argument("--seconds", type=float, default=300, help="of load before a node is lost (300)")
+    return made
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Measures and prints the results. Returns 1 if there was an election."""
+    with tempfile.TemporaryDirectory(prefix="quorate-distance-") as directory, a_network(NAMES) as network:
+        return trio.run(_measure, network, Path(directory), arguments)
+
+
+async def _measure(network: Network, directory: Path, arguments: argparse.Namespace) -> int:
+    holders: list[trio.Process] = []
+    try:
+        for name in NAMES:
+            await _move_away(network, name, arguments.round_trip / 2000, arguments.loss / 100, holders)
+        async with a_cluster(network, NAMES, directory, groups=arguments.groups) as cluster:
+            began = time.monotonic()
+            await cluster.start_all(NAMES)
+            print(f"the cluster formed in {time.monotonic() - began:.1f} s", flush=True)
+            timing = await cluster.command("cluster", "timing", "--election", arguments.election)
+            print(timing.decode().strip(), flush=True)
+            return await _load(cluster, directory / "probe.jsonl", arguments)
+    finally:
+        for holder in holders:
+            holder.kill()
+            with trio.CancelScope(shield=True):
+                await holder.wait()
+
+
+async def _move_away(
+    network: Network, name: str, delay_s: float, loss: float, holders: list[trio.Process]
+) -> None:
+    """Delays and loses what the other nodes send to one. Clients are near all nodes."""
+    await start_holder(network, name, delay_s, delay_s, holders)
+    for other in NAMES:
+        if other != name:
+            network.lose(name, loss, source=other)
+            network.queue(name, QUEUE, source=other)
+
+
+async def _load(cluster: Cluster, text: Path, arguments: argparse.Namespace) -> int:
+    async with probing(cluster, text):
+        with trio.fail_after(START_SECONDS):
+            while not text.stat().st_size:  # noqa: ASYNC110, ASYNC240 - another process writes it
+                await trio.sleep(1)
+        await trio.sleep(SETTLE_SECONDS)
+        before, began = await _terms(cluster), time.monotonic()
+        await trio.sleep(arguments.seconds)
+        after, ended = await _terms(cluster), time.monotonic()
+        for other in cluster.network.members[1:]:
+            cluster.network.cut(NAMES[0], other)
+        await trio.sleep(DOWN_SECONDS)
+    acknowledged = acknowledgements(probe_lines(text))
+    usual = _pauses(acknowledged, began, ended)
+    elections = sum(after[group] > before[group] for group in after)
+    print(f"{len(usual):,} writes in {ended - began:.0f} s; groups that had an election: {elections}")
+    print(f"longest pause in a group's writes: {usual[-1]:.2f} s, p99 {at(usual, 0.99):.2f} s")
+    longest = _pauses(acknowledged, ended, ended + DOWN_SECONDS)[-1]
+    print(f"the longest after {NAMES[0]} fell silent: {longest:.2f} s")
+    return int(elections > 0)
+
+
+async def _terms(cluster: Cluster) -> dict[int, int]:
+    status = json.loads(await cluster.command("status", "--write", "json"))
+    return {group["group"]: group["term"] for group in status["groups"]}
+
+
+def _pauses(acknowledged: dict[int, list[float]], began: float, ended: float) -> list[float]:
+    """The times between two writes of a group, in order."""
+    return sorted(
+        after - before for moments in acknowledged.values()
+        for before, after in pairwise([began, *(one for one in moments if began < one < ended), ended])
+    )

@@ -1,0 +1,246 @@
+"""One episode: a new cluster under load and faults. After healing, work must go on."""
+
+from __future__ import annotations
+
+import json
+import time
+import traceback
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.verify.processes.client import PAUSE
+from quorate.bench.verify.processes.clients import Clients, running
+from quorate.bench.verify.processes.faults import Fault, Surroundings
+from quorate.bench.verify.processes.network import Network
+from quorate.bench.verify.processes.nodes import STORE_FAILED, Cluster, ClusterFailed, a_cluster
+from quorate.bench.verify.processes.stores import Disk, disks
+
+GROUPS: Final = 4
+WARM_SECONDS: Final = 3.0
+CALM: Final = (0.5, 3.0)
+"""Seconds between faults."""
+PROGRESS_SECONDS: Final = 30.0
+"""The time after healing within which writes must work everywhere, all nodes be ready, and all replicas be
+equal."""
+
+HASHES_SECONDS: Final = 25.0
+EPISODE_SECONDS: Final = 900.0
+"""An episode that takes longer hangs."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The plan of an episode."""
+
+    number: int
+    seed: str
+    nodes: int
+    faults: Sequence[type[Fault]]
+    workloads: Sequence[str]
+    seconds: float
+    """The approximate duration of the load."""
+    longest: float = float("inf")
+    """The longest duration of a fault."""
+    groups: int = GROUPS
+    pause: float = PAUSE
+    """Seconds between the calls of a caller, on average."""
+    has_limits: bool = True
+    """Whether some calls have time limits."""
+
+
+@dataclass
+class InjectedFault:
+    """An injected fault. Times are of the computer's monotonic clock."""
+
+    name: str
+    begin: float
+    text: str = ""
+    end: float = 0.0
+
+
+@dataclass
+class Outcome:
+    """The outcome of an episode."""
+
+    number: int
+    seed: str
+    nodes: int
+    workloads: list[str]
+    begin: float = 0.0
+    end: float = 0.0
+    healed: float = 0.0
+    progress_seconds: float | None = None
+    faults: list[InjectedFault] = field(default_factory=list)
+    samples: list[dict[str, Any]] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    verdicts: dict[str, dict[str, Any]] = field(default_factory=dict)
+    kept: str | None = None
+    """The directory with all files of a failed episode."""
+
+    @property
+    def is_good(self) -> bool:
+        """Whether there was no problem."""
+        return not self.problems
+
+    def to_json(self) -> str:
+        """The outcome as JSON, for the report."""
+        return json.dumps(asdict(self))
+
+
+class Episode:
+    """A running episode."""
+
+    def __init__(
+        self, plan: Plan, cluster: Cluster, clients: Clients, outcome: Outcome, mounted: dict[str, Disk]
+    ) -> None:
+        self._disks: Final = mounted
+        self._plan: Final = plan
+        self._cluster: Final = cluster
+        self._clients: Final = clients
+        self._outcome: Final = outcome
+        self._random: Final = Random(plan.seed)
+
+    async def run(self) -> None:
+        """Injects the faults, heals everything, and checks that work goes on. Raises
+        :class:`ClusterFailed`."""
+        await trio.sleep(WARM_SECONDS)
+        async with trio.open_nursery() as nursery:
+            notes = self._outcome.notes
+            surroundings = Surroundings(
+                self._cluster, self._clients, self._random, nursery, self._disks, notes
+            )
+            await self._faults(surroundings)
+            nursery.cancel_scope.cancel()
+        await self._heal()
+        self._outcome.healed = time.monotonic()
+        # A damaged node is lost for good, but may notice that only when asked for hashes. Then this question
+        # and the next one wait for it.
+        may_lose = any(kind.IS_LAST for kind in self._plan.faults)
+        seconds = PROGRESS_SECONDS + (2 * HASHES_SECONDS if may_lose else 0.0)
+        with trio.move_on_after(seconds) as scope:
+            await self._progress()
+        if scope.cancelled_caught:
+            raise ClusterFailed(f"no progress within {seconds:.0f} s after healing: {self._missing}")
+        self._outcome.progress_seconds = time.monotonic() - self._outcome.healed
+        answer = await self._clients.ask("stop")
+        self._outcome.problems += answer["violations"]
+        if answer["hung"]:
+            raise ClusterFailed(f"calls that never end: {'; '.join(answer['hung'])}")
+
+    async def _faults(self, surroundings: Surroundings) -> None:
+        """Injects the faults one after the other, sometimes two at once."""
+        waiting = [kind(surroundings) for kind in self._plan.faults]
+        while waiting:
+            first = waiting.pop(0)
+            second = None
+            if waiting and not first.IS_LAST and not waiting[0].IS_LAST and self._random.randrange(4) == 0:
+                other = waiting[0]
+                second = waiting.pop(0) if other.TOUCHES != first.TOUCHES else None
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._happen, first, 0.0)
+                if second is not None:
+                    nursery.start_soon(self._happen, second, self._random.uniform(0.0, 2.0))
+            await trio.sleep(self._random.uniform(*CALM))
+
+    async def _happen(self, fault: Fault, delay: float) -> None:
+        seconds = min(self._random.uniform(*fault.SECONDS), self._plan.longest)
+        await trio.sleep(delay)
+        self._cluster.check()
+        happened = InjectedFault(fault.NAME, time.monotonic())
+        self._outcome.faults.append(happened)
+        try:
+            happened.text = await fault.begin()
+            await trio.sleep(seconds)
+        finally:
+            with trio.CancelScope(shield=True):
+                await fault.end()
+            happened.end = time.monotonic()
+
+    async def _heal(self) -> None:
+        """Restarts the nodes that are down. Raises :class:`ClusterFailed` if one ended without a reason."""
+        self._cluster.check()
+        for name in self._cluster.names:
+            said = await self._cluster.clear_away(name)
+            if said is None:
+                continue
+            self._outcome.notes.append(said)
+            if STORE_FAILED not in said:
+                # It found damaged data while it ran, and would find it again after a restart.
+                self._cluster.lost.add(name)
+        nodes = self._cluster.nodes.values()
+        await self._cluster.start_all(
+            [node.name for node in nodes if not node.is_up and node.name not in self._cluster.lost]
+        )
+
+    async def _progress(self) -> None:
+        self._missing = "no write"
+        while True:
+            await self._heal()
+            answer = await self._clients.ask("write", 5.0)
+            if "error" in answer:
+                self._missing = f"writes: {answer['error']}"
+                await trio.sleep(0.2)
+                continue
+            answer = await self._clients.ask("hashes", HASHES_SECONDS)
+            if answer.get("differing"):
+                raise ClusterFailed(f"replicas hold different state in groups {answer['differing']}")
+            wanting = self._wanting(answer)
+            if not wanting and answer["ready"]:
+                return
+            self._missing = "; ".join(wanting) or "not ready"
+            await trio.sleep(0.2)
+
+    def _wanting(self, answer: dict[str, Any]) -> list[str]:
+        """What is still missing, except what concerns nodes that are lost for good."""
+        lost = self._cluster.lost
+        missing = [[group, node] for group, node in answer.get("missing", []) if node not in lost]
+        away = [name for name in answer.get("away", []) if name not in lost]
+        return [
+            *([str(answer["error"])] if "error" in answer else []),
+            *([f"no hash from group and node {missing}"] if missing else []),
+            *([f"not connected: {', '.join(away)}"] if away else []),
+        ]
+
+
+async def play(plan: Plan, network: Network, directory: Path) -> Outcome:
+    """Runs an episode and returns its outcome. Its histories are in ``directory``, not yet judged."""
+    outcome = Outcome(plan.number, plan.seed, plan.nodes, list(plan.workloads), begin=time.monotonic())
+    names = network.nodes[: plan.nodes]
+    try:
+        store = next((kind.STORE for kind in plan.faults if kind.STORE), None)
+        async with (
+            a_cluster(network, names, directory, groups=plan.groups) as cluster,
+            disks(store, cluster) as mounted,
+        ):
+            await cluster.start_all(names)
+            seed = Random(plan.seed).randrange(1 << 32)
+            async with running(
+                cluster, plan.workloads, seed, pause=plan.pause, has_limits=plan.has_limits
+            ) as clients:
+                try:
+                    with trio.fail_after(EPISODE_SECONDS):
+                        await Episode(plan, cluster, clients, outcome, mounted).run()
+                finally:
+                    outcome.samples = clients.samples
+                    outcome.problems += [f"{name} showed a traceback" for name in cluster.tracebacks()]
+    except* ClusterFailed as group:
+        outcome.problems += [str(error) for error in _leaves(group)]
+    except* Exception as group:
+        outcome.problems += ["".join(traceback.format_exception(error)) for error in _leaves(group)]
+    outcome.end = time.monotonic()
+    for lines in (outcome.problems, outcome.notes):
+        lines[:] = [line.replace(f"{directory}/", "").replace(str(directory), "…") for line in lines]
+    return outcome
+
+
+def _leaves(group: BaseExceptionGroup[Any]) -> list[BaseException]:
+    found: list[BaseException] = []
+    for error in group.exceptions:
+        found += _leaves(error) if isinstance(error, BaseExceptionGroup) else [error]
+    return found

@@ -1,0 +1,86 @@
+"""Changes of the cluster while it serves: nodes join, leave and are replaced, and slots move to other groups.
+
+Each change is one or two commands of an administrator. Other faults may come at the same time.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from quorate.bench.verify.processes.faults import Fault, fault
+
+
+class _Change(Fault):
+    TOUCHES = "cluster"
+    SECONDS = (1.0, 5.0)
+    OVERHEAD_SECONDS = 15.0
+
+
+@fault
+class Join(_Change):
+    """A new node joins the cluster, takes its share, and leaves again."""
+
+    NAME = "join"
+
+    async def begin(self) -> str:
+        free = [name for name in self.network.nodes if name not in self.cluster.nodes]
+        self._name = free[0]
+        await self.cluster.join(self._name)
+        return self._name
+
+    async def end(self) -> None:
+        await self.cluster.leave(self._name)
+
+
+@fault
+class Replace(_Change):
+    """A node loses its disk, and an empty one takes its place under the same name."""
+
+    NAME = "replace"
+    TOUCHES = "nodes"
+    """Another fault must not restart the node meanwhile."""
+
+    async def begin(self) -> str:
+        name = await self.surroundings.one()
+        await self.cluster.replace(name)
+        return name
+
+    async def end(self) -> None:
+        """Waits until nothing of the lost node is left, so that the next loss does not cost a quorum."""
+        await self.cluster.settle()
+
+
+@fault
+class Groups(_Change):
+    """New groups take their share of the slots, and give them back."""
+
+    NAME = "groups"
+
+    async def begin(self) -> str:
+        await self.cluster.command("group", "add", "2", "--background")
+        return "2 more, then as many as before"
+
+    async def end(self) -> None:
+        groups: list[dict[str, Any]] = json.loads(await self.cluster.command("group", "ls", "-w", "json"))
+        added = [str(one["group"]) for one in groups if one["group"] > self.cluster.groups]
+        if added:
+            await self.cluster.command("group", "remove", *added)
+
+
+@fault
+class Slots(_Change):
+    """Slots move to random groups, again and again."""
+
+    NAME = "slots"
+
+    async def begin(self) -> str:
+        moved = []
+        for _ in range(self.random.randint(1, 4)):
+            first, group = self.random.randrange(0, 16_000), self.random.randint(1, self.cluster.groups)
+            await self.cluster.command("slot", "move", f"{first}-{first + 300}", str(group))
+            moved.append(f"{first} to group {group}")
+        return ", ".join(moved)
+
+    async def end(self) -> None:
+        """Nothing: the slots stay where they are."""

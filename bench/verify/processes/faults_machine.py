@@ -1,0 +1,249 @@
+"""Faults of a node's computer: its disk, its files, its clock, and its network's delay."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import ClassVar, Final
+
+import trio
+
+from quorate.bench.load.runs.scratch import environment
+from quorate.bench.verify.processes.faults import Fault, Surroundings, fault
+from quorate.bench.verify.processes.network import Network, Rule
+from quorate.bench.verify.processes.nodes import STORE_FAILED, ClusterFailed
+from quorate.bench.verify.processes.stores import SLOW, SMALL
+
+QUEUE: Final = 1
+END_SECONDS: Final = 10.0
+"""The time within which a node must end after a fatal fault."""
+DAY: Final = 86_400
+
+
+async def start_holder(
+    network: Network, name: str, least_s: float, most_s: float, holders: list[trio.Process]
+) -> None:
+    """Starts ``holding.py`` for a node's ``QUEUE``, and adds it to the ``holders`` that the caller must end.
+    Raises :class:`ClusterFailed`."""
+    process = await trio.lowlevel.open_process(
+        network.command(
+            name, sys.executable, "-P", "-m", "quorate.bench.verify.processes.holding", "--queue", str(QUEUE),
+            "--least", f"{least_s}", "--most", f"{most_s}",
+        ),
+        stdout=-1, env=environment(),
+    )
+    holders.append(process)
+    if process.stdout is None or not await process.stdout.receive_some():
+        raise ClusterFailed("no packets can be held back here")
+
+
+@fault
+class Delay(Fault):
+    """Delays everything sent to one node, or to each, by 50 to 500 ms."""
+
+    NAME = "delay"
+    SECONDS = (4.0, 12.0)
+
+    def __init__(self, surroundings: Surroundings) -> None:
+        super().__init__(surroundings)
+        self._rules: list[Rule] = []
+        self._holders: list[trio.Process] = []
+
+    async def begin(self) -> str:
+        least = self.random.uniform(0.05, 0.25)
+        most = least * self.random.choice((1.0, 1.2, 2.0))
+        names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
+        for name in names:
+            await start_holder(self.network, name, least, most, self._holders)
+            self._rules.append(self.network.queue(name, QUEUE))
+        return f"{', '.join(names)}: {least * 1000:.0f} to {most * 1000:.0f} ms"
+
+    async def end(self) -> None:
+        for rule in self._rules:
+            rule.lift()
+        await trio.sleep(0.6 if self._rules else 0.0)
+        for holder in self._holders:
+            holder.kill()
+            await holder.wait()
+
+
+@fault
+class Clocks(Fault):
+    """Kills each node in turn, and restarts it with a clock that is days ahead."""
+
+    NAME = "clocks"
+    TOUCHES = "nodes"
+    SECONDS = (0.5, 2.0)
+    OVERHEAD_SECONDS = 6.0
+
+    async def begin(self) -> str:
+        offsets = []
+        for name in self.cluster.names:
+            days = self.random.randrange(1, 3000)
+            offset = str(days * DAY)
+            await self.cluster.kill([name])
+            self.cluster.nodes[name].prefix = (
+                "unshare", "--time", "--monotonic", offset, "--boottime", offset,
+            )
+            await self.cluster.start_all([name])
+            offsets.append(f"{name} +{days} days")
+        return ", ".join(offsets)
+
+    async def end(self) -> None:
+        """Nothing: clocks stay as they are."""
+
+
+class _Failing(Fault):
+    """Faults of disks that must end a node."""
+
+    TOUCHES = "nodes"
+
+    async def choose(self) -> list[str]:
+        """Chooses one node, a minority, or sometimes all. These may end from now on."""
+        around = self.surroundings
+        chosen = self.random.choice(([await around.one()], around.minority(), self.cluster.names))
+        for name in chosen:
+            self.cluster.nodes[name].may_end = True
+        self.chosen = chosen
+        return chosen
+
+    async def recover(self) -> int:
+        """Restarts the nodes that ended, and notes their last words. Returns their number."""
+        ended = []
+        for name in self.chosen:
+            said = await self.cluster.clear_away(name)
+            if said is not None:
+                ended.append(name)
+                self.surroundings.notes.append(f"{self.NAME}: {said}")
+                if STORE_FAILED not in said:
+                    raise ClusterFailed(f"{self.NAME}: not said clearly: {said}")
+        await self.cluster.start_all(ended)
+        return len(ended)
+
+
+@fault
+class DiskFull(_Failing):
+    """Fills the disks of nodes for a while."""
+
+    NAME = "disk-full"
+    STORE = SMALL
+    SECONDS = (3.0, 8.0)
+
+    async def begin(self) -> str:
+        chosen = await self.choose()
+        for name in chosen:
+            await trio.to_thread.run_sync(self.surroundings.disks[name].fill)
+        return ", ".join(chosen)
+
+    async def end(self) -> None:
+        for name in self.chosen:
+            self.surroundings.disks[name].free()
+        # A node whose write failed at the last moment is about to end.
+        await trio.sleep(1.0)
+        if not await self.recover():
+            self.surroundings.notes.append(f"{self.NAME}: {', '.join(self.chosen)} went on")
+
+
+@fault
+class SlowSync(Fault):
+    """Makes syncs of one node, or of all, take up to half a second."""
+
+    NAME = "slow-sync"
+    TOUCHES = "nodes"
+    STORE = SLOW
+    SECONDS = (4.0, 10.0)
+    SYNC_SECONDS: ClassVar = (0.1, 0.25, 0.5)
+
+    async def begin(self) -> str:
+        self._names = self.cluster.names if self.random.randrange(2) else [await self.surroundings.one()]
+        seconds = self.random.choice(self.SYNC_SECONDS)
+        for name in self._names:
+            await self.surroundings.disks[name].say(f"slow {seconds}")
+        return f"{', '.join(self._names)}: {seconds} s"
+
+    async def end(self) -> None:
+        for name in self._names:
+            await self.surroundings.disks[name].say("well")
+
+
+@fault
+class FailingSync(_Failing):
+    """Makes syncs of nodes fail. Such a node must end, since its later acknowledgements would not be safe."""
+
+    NAME = "failing-sync"
+    STORE = SLOW
+    SECONDS = (1.0, 5.0)
+
+    async def begin(self) -> str:
+        chosen = await self.choose()
+        self._before = {name: self.surroundings.disks[name].failed for name in chosen}
+        for name in chosen:
+            await self.surroundings.disks[name].say("fail")
+        return ", ".join(chosen)
+
+    async def end(self) -> None:
+        failed = [name for name in self.chosen if self.surroundings.disks[name].failed > self._before[name]]
+        for name in failed:
+            await self._must_end(name)
+        for name in self.chosen:
+            await self.surroundings.disks[name].say("well")
+        await self.recover()
+
+    async def _must_end(self, name: str) -> None:
+        process = self.cluster.nodes[name].process
+        if process is None:
+            return
+        with trio.move_on_after(END_SECONDS) as scope:
+            await process.wait()
+        if scope.cancelled_caught:
+            raise ClusterFailed(f"{name} goes on although a sync failed")
+
+
+@fault
+class Damage(Fault):
+    """Flips a bit in the log or a table of a stopped node. The node must refuse to serve, or serve correct
+    data. No fault can follow it, since a node that refuses to serve is lost for good."""
+
+    NAME = "damage"
+    TOUCHES = "nodes"
+    IS_LAST = True
+    SECONDS = (4.0, 6.0)
+
+    async def begin(self) -> str:
+        self._name = await self.surroundings.one()
+        await self.cluster.kill([self._name])
+        path = self._chosen()
+        bit = _flip(path, self.random.random(), 1 << self.random.randrange(8))
+        self.cluster.nodes[self._name].may_end = True
+        await self.cluster.start(self._name)
+        return f"{self._name}: bit of byte {bit} in {path.name}"
+
+    async def end(self) -> None:
+        """Restarts the node. It may notice the damage only later."""
+        try:
+            await self.cluster.wait_until_ready(self._name)
+        except ClusterFailed:
+            said = await self.cluster.clear_away(self._name)
+            if said is None:
+                raise
+            self.cluster.lost.add(self._name)
+            if "damaged" not in said:
+                raise ClusterFailed(f"a damaged node does not say so: {said}") from None
+            self.surroundings.notes.append(f"damage: {said}")
+        else:
+            self.surroundings.notes.append(f"damage: {self._name} serves")
+
+    def _chosen(self) -> Path:
+        """The file to damage: a log, or a table if there is one."""
+        directory = self.cluster.nodes[self._name].data / "rocks"
+        kinds = [sorted(path for path in directory.glob(f"*{suffix}") if path.stat().st_size)
+                 for suffix in (".log", ".sst")]
+        return self.random.choice(self.random.choice([paths for paths in kinds if paths]))
+
+
+def _flip(path: Path, place: float, bit: int) -> int:
+    data = bytearray(path.read_bytes())
+    at = int(place * len(data.rstrip(b"\0")))
+    data[at] ^= bit
+    path.write_bytes(data)
+    return at

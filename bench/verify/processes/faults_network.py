@@ -1,0 +1,215 @@
+"""Faults of the network between nodes, and between nodes and clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import ClassVar, Final
+
+import trio
+
+from quorate.bench.verify.processes.faults import Fault, Surroundings, fault, repeatedly
+from quorate.bench.verify.processes.network import CLIENTS, Rule
+
+Pairs = list[tuple[str, str]]
+"""Senders and receivers."""
+KILOBITS: Final = 256
+
+
+class _Partition(Fault):
+    """Cuts some directions between members."""
+
+    def __init__(self, surroundings: Surroundings) -> None:
+        super().__init__(surroundings)
+        self.rules: list[Rule] = []
+
+    def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
+        """Drops everything that the first of each pair sends to the second."""
+        for source, target in pairs:
+            self.rules.append(self.network.cut(source, target))
+
+    async def end(self) -> None:
+        for rule in self.rules:
+            rule.lift()
+
+    def shuffled(self) -> list[str]:
+        """All nodes in random order."""
+        return self.random.sample(self.cluster.names, len(self.cluster.names))
+
+
+def between(some: Iterable[str], others: Iterable[str]) -> Pairs:
+    """Both directions between each of some nodes and each of the others."""
+    others = list(others)
+    return [pair for one in some for other in others for pair in ((one, other), (other, one))]
+
+
+@fault
+class Halves(_Partition):
+    """Cuts a minority off from the majority. The clients are on either side, or reach both."""
+
+    NAME = "halves"
+
+    async def begin(self) -> str:
+        few = self.surroundings.minority()
+        if self.random.randrange(2):
+            few = list(dict.fromkeys([await self.surroundings.leading(), *few]))[: len(few)]
+        many = [name for name in self.cluster.names if name not in few]
+        self.cut(between(few, many))
+        side = self.random.randrange(3)
+        if side < 2:
+            self.cut(between([CLIENTS], (few, many)[side]))
+        seen = ("see the majority", "see the minority", "see both")[side]
+        return f"{', '.join(few)} from the others; clients {seen}"
+
+
+@fault
+class MajorityRing(_Partition):
+    """Lets each node reach a majority, its neighbours on a ring, and no two nodes the same one."""
+
+    NAME = "majority-ring"
+
+    async def begin(self) -> str:
+        ring = self.shuffled()
+        size = len(ring)
+        if size == 3:
+            # A ring of three connects all of them, so cut two of them off from each other.
+            self.cut(between([ring[0]], [ring[2]]))
+            return f"{' – '.join(ring)}"
+        for at, name in enumerate(ring):
+            near = {ring[(at + step) % size] for step in (-1, 0, 1)}
+            self.cut((other, name) for other in ring if other not in near)
+        return f"{' – '.join(ring)} –"
+
+
+@fault
+class Bridge(_Partition):
+    """Cuts the cluster into two halves that only one node connects."""
+
+    NAME = "bridge"
+
+    async def begin(self) -> str:
+        middle, *rest = self.shuffled()
+        half = len(rest) // 2
+        self.cut(between(rest[:half], rest[half:]))
+        return f"{', '.join(rest[:half])} – {middle} – {', '.join(rest[half:])}"
+
+
+@fault
+class OneWay(_Partition):
+    """Drops everything that one node sends to the others, or everything that they send to it."""
+
+    NAME = "one-way"
+
+    async def begin(self) -> str:
+        one = await self.surroundings.one()
+        others = [name for name in self.cluster.names if name != one]
+        if self.random.randrange(2):
+            self.cut((one, other) for other in others)
+            return f"nobody hears {one}"
+        self.cut((other, one) for other in others)
+        return f"{one} hears nobody"
+
+
+@fault
+class CutClients(_Partition):
+    """Lets the clients reach only one node, or none."""
+
+    NAME = "cut-clients"
+
+    async def begin(self) -> str:
+        kept = self.random.choice((None, *self.cluster.names))
+        self.cut(between([CLIENTS], (name for name in self.cluster.names if name != kept)))
+        return f"all but {kept}" if kept else "all"
+
+
+class _Repeated(_Partition):
+    """A fault that repeats an action."""
+
+    def __init__(self, surroundings: Surroundings) -> None:
+        super().__init__(surroundings)
+        self._scope = trio.CancelScope()
+
+    def repeat(self, shortest: float, longest: float) -> None:
+        """Repeats :meth:`once`."""
+        pause = partial(self.random.uniform, shortest, longest)
+        self.surroundings.nursery.start_soon(repeatedly, self.once, pause, self._scope)
+
+    def once(self) -> str:
+        """The repeated action."""
+        raise NotImplementedError
+
+    async def end(self) -> None:
+        self._scope.cancel()
+        await super().end()
+
+
+@fault
+class Flapping(_Repeated):
+    """Cuts a node off and reconnects it, from several times a second to every few seconds."""
+
+    NAME = "flapping"
+    SECONDS = (5.0, 12.0)
+
+    async def begin(self) -> str:
+        self._one = await self.surroundings.one()
+        self.repeat(0.2, 2.0)
+        return self._one
+
+    def once(self) -> str:
+        if self.rules:
+            for rule in self.rules:
+                rule.lift()
+            self.rules.clear()
+        else:
+            self.cut(between([self._one], (name for name in self.cluster.names if name != self._one)))
+        return ""
+
+
+@fault
+class Resets(_Repeated):
+    """Resets all connections of a node, again and again."""
+
+    NAME = "resets"
+
+    async def begin(self) -> str:
+        self._one = await self.surroundings.one()
+        self.repeat(0.3, 2.0)
+        return self._one
+
+    def once(self) -> str:
+        self.network.reset(self._one)
+        return ""
+
+
+@fault
+class Loss(_Partition):
+    """Drops a share of all packets."""
+
+    NAME = "loss"
+    SECONDS = (4.0, 12.0)
+    SHARES: ClassVar = (0.01, 0.02, 0.05, 0.1, 0.2, 0.3)
+
+    async def begin(self) -> str:
+        share = self.random.choice(self.SHARES)
+        for member in self.network.members:
+            self.rules.append(self.network.lose(member, share))
+        return f"{share:.0%} of all packets"
+
+
+@fault
+class Narrow(Fault):
+    """Limits what one node, or each, sends to 256 kbit/s."""
+
+    NAME = "narrow"
+    TOUCHES = "rates"
+    SECONDS = (4.0, 12.0)
+
+    async def begin(self) -> str:
+        self._names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
+        for name in self._names:
+            self.network.narrow(name, KILOBITS)
+        return f"{', '.join(self._names)}: {KILOBITS} kbit/s"
+
+    async def end(self) -> None:
+        for name in self._names:
+            self.network.widen(name)

@@ -1,0 +1,116 @@
+"""``python -m quorate.bench.processes grow``: a cluster grows and shrinks again under load. The calls are
+recorded and judged, and the time that each of them took is reported."""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.bench.load.runs.quorate_subject import product
+from quorate.bench.verify.checker.calls import Call
+from quorate.bench.verify.checker.record import parse
+from quorate.bench.verify.processes.episode import Outcome, Plan, play
+from quorate.bench.verify.processes.faults import Fault
+from quorate.bench.verify.processes.gap import at
+from quorate.bench.verify.processes.judging import judge
+from quorate.bench.verify.processes.network import a_network
+
+NODES: Final = ("n1", "n2", "n3")
+JOINING: Final = ("n4", "n5")
+GROUPS: Final = 16
+GROUPS_MORE: Final = 48
+WORKLOADS: Final = ("counter", "register", "set", "value")
+"""Their calls never wait for other clients."""
+STILL_SECONDS: Final = 3.0
+"""Between two changes."""
+SLOW_SECONDS: Final = 0.25
+"""A call should take no longer while slots move."""
+
+
+class Growing(Fault):
+    """Two nodes join, groups are added, and all of it is undone."""
+
+    NAME = "grow"
+    TOUCHES = "cluster"
+    SECONDS = (STILL_SECONDS, STILL_SECONDS)
+
+    async def begin(self) -> str:
+        answer = []
+        for name in JOINING:
+            began = time.monotonic()
+            await self.cluster.join(name)
+            answer.append(f"{name} joined in {time.monotonic() - began:.1f} s")
+        await trio.sleep(STILL_SECONDS)
+        answer.append(await self._change("add", str(GROUPS_MORE)))
+        return ", ".join(answer)
+
+    async def _change(self, *words: str) -> str:
+        began = time.monotonic()
+        await self.cluster.command("group", *words)
+        return f"`group {words[0]}` took {time.monotonic() - began:.1f} s"
+
+    async def end(self) -> None:
+        first = GROUPS + 1
+        notes = self.surroundings.notes
+        notes.append(await self._change("remove", *map(str, range(first, first + GROUPS_MORE))))
+        for name in reversed(JOINING):
+            began = time.monotonic()
+            await self.cluster.leave(name)
+            notes.append(f"{name} left in {time.monotonic() - began:.1f} s")
+
+
+def parser() -> argparse.ArgumentParser:
+    """The parser of this command."""
+    made = argparse.ArgumentParser(prog="python -m quorate.bench.processes grow", description=__doc__)
+    made.add_argument("--seed", type=int, default=1)
+    return made
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Runs the episode and prints what it found. Returns the exit code: 1 if a call failed or a history is
+    wrong."""
+    directory = Path(tempfile.mkdtemp(prefix="quorate-grow-"))
+    plan = Plan(
+        1, f"grow {arguments.seed}", len(NODES), [Growing], WORKLOADS, 60.0, groups=GROUPS, has_limits=False
+    )
+    try:
+        with a_network([*NODES, *JOINING]) as network:
+            outcome = trio.run(play, plan, network, directory)
+        judge(outcome, directory)
+        calls = [call for name in WORKLOADS for call in _calls(directory / f"{name}.jsonl")]
+    finally:
+        shutil.rmtree(directory)
+    return _print(outcome, calls)
+
+
+def _calls(path: Path) -> list[Call]:
+    if not path.exists():
+        return []
+    with path.open("rb") as file:
+        return parse(file).calls
+
+
+def _print(outcome: Outcome, calls: list[Call]) -> int:
+    print(f"Quorate {product()}")
+    for line in (*(fault.text for fault in outcome.faults), *outcome.notes):
+        print(line)
+    ended = [call for call in calls if call.outcome == "ok" and call.end_us is not None]
+    others = len(calls) - len(ended)
+    took = sorted([float((call.end_us or 0) - call.start_us) for call in ended])
+    if took:
+        quantiles = [(f"p{share * 100:g}", at(took, share)) for share in (0.5, 0.99, 0.999)]
+        shown = ", ".join(f"{name} {us / 1000:.1f} ms" for name, us in (*quantiles, ("longest", took[-1])))
+        slow = sum(us > SLOW_SECONDS * 1e6 for us in took)
+        print(f"{len(took)} calls: {shown}; {slow} took over {SLOW_SECONDS * 1000:.0f} ms")
+    print(f"{others} calls failed, or their outcome is unknown")
+    print("histories:", ", ".join(f"{name} {one['verdict']}" for name, one in outcome.verdicts.items()))
+    for problem in outcome.problems:
+        print(f"FAILED: {problem}", file=sys.stderr)
+    return 1 if outcome.problems or others or not took else 0

@@ -1,0 +1,293 @@
+"""A cluster of ``quorate serve`` processes, each in its own namespace.
+
+Trio tasks wait for these nodes, since faults and clients go on meanwhile; the waits of
+``bench/harness/nodes`` would block them.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import signal
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.bench.load.runs.scratch import COMMAND, environment
+from quorate.bench.verify.processes.network import CLIENTS, Network
+
+CLIENT_PORT: Final = 7400
+PEER_PORT: Final = 7500
+START_SECONDS: Final = 60.0
+"""The time within which a node must serve."""
+TERM_SECONDS: Final = 30.0
+"""The time within which a node must stop after SIGTERM."""
+COMMAND_SECONDS: Final = 120.0
+"""The time within which a change of the cluster must be done."""
+NOT_FOUND: Final = 3
+"""The exit code of a command for something that does not exist."""
+STORE_FAILED: Final = "quorate: the store failed"
+"""The beginning of a node's last line when its store failed."""
+
+
+class ClusterFailed(Exception):
+    """The cluster failed: a node does not serve, ends by itself, or forgets data."""
+
+
+@dataclass
+class Node:
+    """A node, with its present process."""
+
+    name: str
+    data: Path
+    log: Path
+    """The standard error of all its processes."""
+    process: trio.Process | None = None
+    is_stopped: bool = False
+    """Whether SIGSTOP has frozen it."""
+    prefix: Sequence[str] = ()
+    """A command that runs the node's command line."""
+    may_end: bool = False
+    """Whether a fault has happened that must end a node."""
+    joins: bool = False
+    """Whether it has joined the cluster, instead of founding it."""
+
+    @property
+    def is_up(self) -> bool:
+        """Whether its process runs."""
+        return self.process is not None and self.process.returncode is None and not self.is_stopped
+
+
+class Cluster:
+    """Nodes with fixed addresses and directories. Some may join and leave."""
+
+    def __init__(self, network: Network, names: Sequence[str], directory: Path, *, groups: int) -> None:
+        self.network: Final = network
+        self.directory: Final = directory
+        self.groups: Final = groups
+        self.nodes: Final[dict[str, Node]] = {name: self._node(name) for name in names}
+        self.lost: Final[set[str]] = set()
+        """Nodes that will never serve again."""
+        self.changing: Final[set[str]] = set()
+        """Nodes that are just joining or leaving. Faults leave them alone."""
+        self._founders: Final = tuple(names)
+
+    def _node(self, name: str) -> Node:
+        return Node(name, self.directory / "data" / name, self.directory / f"{name}.log")
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all nodes that are neither joining nor leaving."""
+        return [name for name in self.nodes if name not in self.changing]
+
+    @property
+    def up(self) -> list[str]:
+        """The running nodes."""
+        return [node.name for node in self.nodes.values() if node.is_up]
+
+    @property
+    def url(self) -> str:
+        """The addresses of the founders."""
+        addresses = (f"{self.network.address(name)}:{CLIENT_PORT}" for name in self._founders)
+        return f"quorate://{','.join(addresses)}"
+
+    async def start(self, name: str) -> None:
+        """Starts a node without waiting for it."""
+        node = self.nodes[name]
+        peers = {one: f"{self.network.address(one)}:{PEER_PORT}" for one in self.nodes}
+        if node.joins:
+            others = ",".join(peers[one] for one in self.names if one != name)
+            entry = ["--join", others, "--peer", peers[name]]
+        else:
+            founders = ",".join(f"{one}={peers[one]}" for one in self._founders)
+            entry = ["--cluster", founders, "--groups", str(self.groups)]
+        node.is_stopped = False
+        with node.log.open("ab") as log:
+            node.process = await trio.lowlevel.open_process(
+                self.network.command(
+                    name, *node.prefix, *COMMAND, "serve", "--name", name, "--data", str(node.data),
+                    "--listen", f"{self.network.address(name)}:{CLIENT_PORT}", *entry,
+                    "--allow-plaintext", "--until-eof",
+                ),
+                stdin=-1, stdout=-1, stderr=log, env=environment(),
+            )
+
+    async def wait_until_ready(self, name: str, seconds: float = START_SECONDS) -> None:
+        """Waits until a started node serves. Raises :class:`ClusterFailed` if it does not."""
+        process = self.nodes[name].process
+        if process is None or process.stdout is None:
+            raise ClusterFailed(f"{name} is not running")
+        said = b""
+        with trio.move_on_after(seconds):
+            while not said.startswith(b"ready: "):
+                data = await process.stdout.receive_some()
+                if not data:
+                    await process.wait()  # It may still be ending, which `clear_away` would take for running.
+                    raise ClusterFailed(f"{name} ended instead of serving: {self.last_words(name)}")
+                said += data
+        if not said.startswith(b"ready: "):
+            raise ClusterFailed(f"{name} did not serve within {seconds:.0f} s")
+
+    async def start_all(self, names: Sequence[str]) -> None:
+        """Starts nodes and waits until all of them serve."""
+        for name in names:
+            await self.start(name)
+        async with trio.open_nursery() as nursery:
+            for name in names:
+                nursery.start_soon(self.wait_until_ready, name)
+
+    async def join(self, name: str) -> None:
+        """Starts a new node, which joins the cluster, and waits until it serves."""
+        self.changing.add(name)
+        self.nodes[name] = self._node(name)
+        self.nodes[name].joins = True
+        await self.start_all([name])
+        self.changing.discard(name)
+
+    async def leave(self, name: str) -> None:
+        """Removes a node from the cluster, and waits until its process has ended by itself."""
+        self.changing.add(name)
+        await self.command("member", "remove", name)
+        code = None
+        with trio.move_on_after(TERM_SECONDS):
+            code = await self._ended(name)
+        if code != 0:
+            raise ClusterFailed(f"{name} was removed, and ended with code {code}: {self.last_words(name)}")
+        await trio.to_thread.run_sync(partial(shutil.rmtree, self.nodes.pop(name).data))
+        self.changing.discard(name)
+
+    async def replace(self, name: str) -> None:
+        """Kills a node, deletes its data, and lets an empty one of the same name take its place."""
+        self.changing.add(name)
+        await self.kill([name])
+        node = self.nodes[name]
+        await trio.to_thread.run_sync(partial(shutil.rmtree, node.data))
+        node.joins = True
+        await self.command("member", "replace", name)
+        await self.start_all([name])
+        self.changing.discard(name)
+
+    async def settle(self) -> None:
+        """Waits until no lost node has replicas left."""
+        with trio.move_on_after(COMMAND_SECONDS):
+            while True:
+                nodes = json.loads(await self.command("member", "ls", "-w", "json"))
+                if all(node["state"] != "lost" for node in nodes):
+                    return
+                await trio.sleep(0.5)
+        raise ClusterFailed(f"a lost node still has replicas: {nodes}")
+
+    async def command(self, *words: str) -> bytes:
+        """Runs a command of ``quorate`` where the clients are, again until it succeeds, and returns its
+        output. It is done, too, if there is nothing left to change."""
+        said = b""
+        with trio.move_on_after(COMMAND_SECONDS):
+            while True:
+                ran = await trio.run_process(
+                    self.network.command(
+                        CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30",
+                    ),
+                    check=False, capture_stdout=True, capture_stderr=True, env=environment(),
+                )
+                if ran.returncode in (0, NOT_FOUND):
+                    return ran.stdout
+                said = ran.stderr.strip()
+                await trio.sleep(0.5)
+        raise ClusterFailed(f"quorate {' '.join(words)} does not end: {said.decode(errors='replace')}")
+
+    def last_words(self, name: str) -> str:
+        """The last line that a node logged."""
+        lines = self.nodes[name].log.read_text(errors="replace").strip().splitlines()
+        return lines[-1] if lines else "it said nothing"
+
+    def signal(self, name: str, number: signal.Signals) -> None:
+        """Sends a signal to a node that was started."""
+        node = self.nodes[name]
+        if node.process is not None and node.process.returncode is None:
+            node.process.send_signal(number)
+            if number in (signal.SIGSTOP, signal.SIGCONT):
+                node.is_stopped = number == signal.SIGSTOP
+
+    def check(self) -> None:
+        """Raises :class:`ClusterFailed` if a node ended by itself without a reason."""
+        for name in self.names:
+            node = self.nodes[name]
+            if node.process is not None and node.process.poll() is not None and not node.may_end:
+                code = node.process.returncode
+                raise ClusterFailed(f"{name} ended by itself with code {code}: {self.last_words(name)}")
+
+    async def kill(self, names: Sequence[str]) -> None:
+        """Kills nodes by SIGKILL, all before it waits for any. Raises what :meth:`check` does."""
+        self.check()
+        await self._kill(names)
+
+    async def _kill(self, names: Sequence[str]) -> None:
+        for name in names:
+            self.signal(name, signal.SIGKILL)
+        for name in names:
+            await self._ended(name)
+
+    async def terminate(self, name: str) -> None:
+        """Stops a node by SIGTERM. Raises :class:`ClusterFailed` if it does not stop, or reports an error."""
+        self.signal(name, signal.SIGTERM)
+        code = None
+        with trio.move_on_after(TERM_SECONDS):
+            code = await self._ended(name)
+        if code is None:
+            raise ClusterFailed(f"{name} did not stop within {TERM_SECONDS:.0f} s of TERM")
+        if code:
+            raise ClusterFailed(f"{name} ended with code {code} after TERM: {self.last_words(name)}")
+
+    async def _ended(self, name: str) -> int | None:
+        node = self.nodes[name]
+        process = node.process
+        if process is None:
+            return None
+        await process.wait()
+        node.process = None
+        for pipe in (process.stdin, process.stdout):
+            if pipe is not None:
+                await pipe.aclose()
+        return process.returncode
+
+    async def clear_away(self, name: str) -> str | None:
+        """The last words of a node that ended by itself, which can then be restarted; None if it has not
+        ended."""
+        node = self.nodes[name]
+        if node.process is None or node.process.poll() is None:
+            return None
+        code = await self._ended(name)
+        return f"{name} ended by itself with code {code}: {self.last_words(name)}"
+
+    def tracebacks(self) -> list[str]:
+        """Nodes that logged a traceback, which none ever should."""
+        return [name for name, node in self.nodes.items()
+                if node.log.exists() and "Traceback" in node.log.read_text(errors="replace")]
+
+    async def end(self) -> None:
+        """Kills all running nodes."""
+        with trio.CancelScope(shield=True):
+            await self._kill(list(self.nodes))
+
+
+@asynccontextmanager
+async def a_cluster(
+    network: Network, names: Sequence[str], directory: Path, *, groups: int
+) -> AsyncIterator[Cluster]:
+    """A cluster whose nodes the caller starts. They are killed at the end."""
+    cluster = Cluster(network, names, directory, groups=groups)
+    await trio.to_thread.run_sync(partial((directory / "data").mkdir, parents=True, exist_ok=True))
+    try:
+        yield cluster
+    finally:
+        await cluster.end()
+
+
+def remove(directory: Path) -> None:
+    """Removes an episode's directory."""
+    shutil.rmtree(directory)

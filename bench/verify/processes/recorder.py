@@ -1,0 +1,121 @@
+"""A recorder for real time: it also counts calls, and records which grants may have lost their lease."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from quorate.bench.verify.checker.kinds import OPERATIONS
+from quorate.bench.verify.checker.record import Recorder
+from quorate.primitives.handles.handle import Lease
+from quorate.primitives.handles.holding import Held
+
+ALL: Final = "all"
+"""Among gaps: all workloads together."""
+GAP_SECONDS: Final = 0.25
+"""A longer time without an acknowledged change is a gap."""
+WORKLOAD_GAP_SECONDS: Final = 0.75
+"""The same for one workload, whose few callers also pause."""
+
+
+@dataclass
+class Counts:
+    """How the calls of this process ended, since the last report."""
+
+    writes: int = 0
+    reads: int = 0
+    failed: int = 0
+    unknown: int = 0
+    written_at: dict[str, float] = field(default_factory=dict)
+    """By workload, and for ``ALL``: when the last change was acknowledged."""
+    gaps: list[tuple[str, float, float]] = field(default_factory=list)
+    """Gaps that have ended: workload or ``ALL``, beginning and end."""
+
+    def wrote(self, workload: str) -> None:
+        """A change was acknowledged."""
+        self.writes += 1
+        now = time.monotonic()
+        for whose, least in ((ALL, GAP_SECONDS), (workload, WORKLOAD_GAP_SECONDS)):
+            before = self.written_at.get(whose, now)
+            if now - before > least:
+                self.gaps.append((whose, before, now))
+            self.written_at[whose] = now
+
+    def taken(self) -> dict[str, Any]:
+        """The counts, for the report; starts again from 0."""
+        answer = {
+            "at": time.monotonic(), "writes": self.writes, "reads": self.reads, "failed": self.failed,
+            "unknown": self.unknown, "gaps": self.gaps,
+        }
+        self.writes = self.reads = self.failed = self.unknown = 0
+        self.gaps = []
+        return answer
+
+
+class LiveRecorder(Recorder):
+    """Records the calls of one workload on a real cluster."""
+
+    __slots__ = ("_calls", "_counts", "_leases", "_workload", "unknown")
+
+    def __init__(
+        self, write: Callable[[str], object], now_us: Callable[[], int], counts: Counts, workload: str,
+        **metadata: Any,
+    ) -> None:
+        super().__init__(write, now_us, workload=workload, **metadata)
+        self.unknown = 0
+        """Calls of unknown outcome so far."""
+        self._counts: Final = counts
+        self._workload: Final = workload
+        self._calls: Final[dict[str, tuple[str, str, str, list[Any]]]] = {}
+        """By process, its open call: kind, name, operation and arguments."""
+        self._leases: Final[dict[tuple[str, str, int], Lease]] = {}
+        """By kind, name and token, the leases of grants that are held."""
+
+    def invoke(
+        self, process: str, kind: str, name: str, op: str, args: Any = (), *, read: str | None = None,
+        **extra: Any,
+    ) -> None:
+        super().invoke(process, kind, name, op, args, read=read, **extra)
+        if op != "expire":
+            self._calls[process] = kind, name, op, list(args)
+
+    def ok(self, process: str, result: Any = None, *, position: int | None = None) -> None:
+        # However late this process runs, a lease that has ended is recorded before the next grant is.
+        self.record_expiries()
+        super().ok(process, result, position=position)
+        kind, name, op, args = self._calls.pop(process)
+        if op in ("release", "resign") and result:
+            self._leases.pop((kind, name, args[0]), None)
+        if kind == "watch" or OPERATIONS[kind][op].is_query:
+            self._counts.reads += 1
+        else:
+            self._counts.wrote(self._workload)
+
+    def fail(self, process: str, error: object) -> None:
+        super().fail(process, error)
+        del self._calls[process]
+        self._counts.failed += 1
+
+    def info(self, process: str, error: object) -> None:
+        super().info(process, error)
+        del self._calls[process]
+        self._counts.unknown += 1
+        self.unknown += 1
+
+    def granted(self, grant: Held, kind: str, name: str) -> None:
+        """Follows the lease of a grant until its release is acknowledged."""
+        self._leases[kind, name, grant.token] = grant._lease
+        self.follow(kind, name, grant.token, grant.remaining)
+
+    def record_expiries(self) -> None:
+        """Records which grants may be lost from now on. To be called several times a second."""
+        for (kind, name, token), lease in list(self._leases.items()):
+            if not lease.remaining():
+                del self._leases[kind, name, token]
+                self.expire(kind, name, token)
+
+    def open_calls(self) -> list[str]:
+        """The calls that have not ended, for people."""
+        return [f"{kind} {op} by {process}" for process, (kind, _, op, _) in self._calls.items()]

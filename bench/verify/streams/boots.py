@@ -1,0 +1,248 @@
+"""The processes of simulated nodes, and the platform that each runs on.
+
+The disk and the node's identity outlive processes; each process has a :class:`SimPlatform` of its own. Once a
+process is dead, every use of its platform raises :class:`ProcessDead`, so none of its tasks continues.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.verify.streams.internet import Host
+from quorate.bench.verify.streams.schedule import TrioHeap
+from quorate.bench.verify.world.clock import Clock
+from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.node.node import RunningNode, run_node
+from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Batch, StoreFailed
+from quorate.shards.runtime.process.config import NodeConfig, NodeFailed
+from quorate.shards.storage.store.syncer import EventLoop
+
+CLIENT_PORT: Final = 7400
+PEER_PORT: Final = 7401
+STOP_MS: Final = 3000
+"""The longest time in which a node stops after being asked to."""
+
+LOOKS_MAX: Final = 100_000
+"""The most reads of a clock within one millisecond."""
+
+WHO: Final[ContextVar[str]] = ContextVar("WHO", default="-")
+"""The name of the running process, for its log lines."""
+
+
+class PatientClock:
+    """The clock of a process. Reading it too often in one millisecond raises an error, because the process is
+    spinning."""
+
+    def __init__(self, heap: TrioHeap, clock: Clock, name: str) -> None:
+        self._heap: Final = heap
+        self._clock: Final = clock
+        self._name: Final = name
+        self._looked_ms = -1
+        self._looks = 0
+
+    def monotonic_ms(self) -> int:
+        now_ms = self._heap.now_ms
+        self._looks = self._looks + 1 if now_ms == self._looked_ms else 0
+        self._looked_ms = now_ms
+        if self._looks > LOOKS_MAX:
+            raise InvariantViolation(f"{self._name} spins")
+        return self._clock.monotonic_ms()
+
+    def monotonic_us(self) -> int:
+        return self.monotonic_ms() * 1000
+
+
+class ProcessDead(BaseException):
+    """This process is dead."""
+
+
+class Record:
+    """The founding record of a node, which outlives its processes; see
+    :class:`~quorate.shards.runtime.peers.bootstrap.NodeRecord`."""
+
+    def __init__(self, store_id: bytes) -> None:
+        self.store_id: Final = store_id
+        self._founding: dict[str, bytes] | None = None
+        self.admission: bytes | None = None
+
+    @property
+    def founding(self) -> dict[str, bytes] | None:
+        return None if self._founding is None else dict(self._founding)
+
+    def record_founding(self, stores: Mapping[str, bytes]) -> None:
+        if self._founding is not None and self._founding != dict(stores):
+            raise InvariantViolation("a founding set is recorded once, and another one stands")
+        self._founding = dict(stores)
+
+    def record_admission(self, admission: bytes) -> None:
+        self.admission = admission
+
+    def unbind(self) -> None:
+        """No other node uses this disk."""
+
+    def mark_removed(self, reason: str) -> None:
+        """The node is not started again."""
+
+    def raise_level(self, level: int) -> None:
+        """All nodes run this release, so nothing depends on the record."""
+
+
+class _Syncer(SimSyncer):
+    """A syncer that makes its last sync when the node stops."""
+
+    __slots__ = ()
+
+    def close(self) -> None:
+        if not self._stopped:
+            self.stop()
+            if not self._disk.sync_fails:
+                self._disk.sync(self._disk.written)
+
+
+class _Store(SimStore):
+    """The store of one boot."""
+
+    __slots__ = ("_platform",)
+
+    def __init__(self, platform: SimPlatform, disk: Disk, wrote: Callable[[SimBatch], None]) -> None:
+        super().__init__(disk, wrote)
+        self._platform: Final = platform
+
+    def write(self, batch: Batch) -> bool:
+        self._platform.require()
+        return super().write(batch)
+
+
+class SimPlatform:
+    """What one process of a node gets from its surroundings."""
+
+    def __init__(
+        self, heap: TrioHeap, host: Host, disk: Disk, record: Record, clock: Clock, random: Random,
+        wrote: Callable[[SimBatch], None], sync_ms: tuple[int, int],
+    ) -> None:
+        self.network: Final = host
+        self.clock: Final = self
+        self.random: Final = random
+        self.salt: Final = b""
+        self.usage: Final = self
+        self.is_dead = False
+        self.syncer: _Syncer | None = None
+        self._heap: Final = heap
+        self._disk: Final = disk
+        self._record: Final = record
+        self._clock: Final = PatientClock(heap, clock, host.name)
+        self._wrote: Final = wrote
+        self._sync_ms: Final = sync_ms
+
+    def require(self) -> None:
+        """Raises :class:`ProcessDead` if the process is dead."""
+        if self.is_dead:
+            raise ProcessDead
+
+    def die(self) -> None:
+        """Ends everything that runs on this platform."""
+        self.is_dead = True
+        if self.syncer is not None:
+            self.syncer.stop()
+
+    def monotonic_ms(self) -> int:
+        self.require()
+        return self._clock.monotonic_ms()
+
+    def monotonic_us(self) -> int:
+        self.require()
+        return self._clock.monotonic_us()
+
+    def describe(self, groups: int) -> dict[str, Any]:
+        """Nothing: usage is not measured here."""
+        return {}
+
+    @contextmanager
+    def open_store(self, config: NodeConfig) -> Iterator[NodeStore]:
+        yield NodeStore(self._record, _Store(self, self._disk, self._wrote), self._start_syncer)
+
+    def _start_syncer(self, loop: EventLoop, synced: SyncDone, failed: SyncFailed) -> _Syncer:
+        self.syncer = _Syncer(
+            self._heap, self._disk, self.random, done=partial(loop.run_sync_soon, synced),
+            failed=partial(loop.run_sync_soon, failed, StoreFailed("the sync failed")),
+            delay_ms=self._sync_ms,
+        )
+        return self.syncer
+
+
+class Boot:
+    """One process of a node, from its start until it is stopped, is killed, or fails."""
+
+    def __init__(
+        self, name: str, platform: SimPlatform, config: NodeConfig, said: Callable[[str, str], None]
+    ) -> None:
+        self.name: Final = name
+        self.platform: Final = platform
+        self.running: RunningNode | None = None
+        self.has_ended = False
+        self.failure: NodeFailed | None = None
+        """The reason why it stopped by itself."""
+        self._config: Final = config
+        self._said: Final = said
+        self._scope: Final = trio.CancelScope()
+
+    async def run(self, ended: Callable[[Boot], None]) -> None:
+        """Runs the node. ``ended`` is called at its end, unless an unexpected error ends it."""
+        WHO.set(self.name)
+        try:
+            with self._scope:
+                await run_node(self._config, platform=self.platform, task_status=self)
+        except NodeFailed as failure:
+            self.failure = failure
+        except BaseException as error:
+            if not self.platform.is_dead or not _is_death(error):
+                raise
+        finally:
+            self.has_ended = True
+        ended(self)
+
+    def started(self, value: Any = None) -> None:
+        """Called when the node runs, as for a :class:`trio.TaskStatus`."""
+        self.running = value
+
+    def stop(self) -> None:
+        """Stops the node, as SIGTERM does."""
+        self._said(self.name, "is told to stop")
+        self._scope.cancel()
+
+    def die(self) -> None:
+        """Kills the node, as SIGKILL does."""
+        self.platform.die()
+        self._scope.cancel()
+
+
+def _is_death(error: BaseException) -> bool:
+    """Whether ``error`` only comes from the death of the process."""
+    if isinstance(error, BaseExceptionGroup):
+        return all(_is_death(part) for part in error.exceptions)
+    return isinstance(error, ProcessDead | trio.Cancelled)
+
+
+def config_of(
+    node: NodeId, count: int, *, groups: int, replicas: int, engine: EngineSettings
+) -> NodeConfig:
+    """The configuration of a node."""
+    name = f"n{node}"
+    return NodeConfig(
+        name=name, data=Path(name), listen=(name, CLIENT_PORT), peer=(name, PEER_PORT),
+        advertise=(name, CLIENT_PORT),
+        cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, count + 1)}, groups=groups,
+        replicas=replicas, clients_max=1000, engine=engine, owns_process=False,
+    )

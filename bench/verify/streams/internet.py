@@ -1,0 +1,315 @@
+"""The simulated network: hosts, their listeners, the routes between hosts, and faults.
+
+A host is one boot of a node, or one client. If its process dies, the system closes its sockets. If its
+computer dies, nobody is notified. The next boot has the same name.
+"""
+
+from __future__ import annotations
+
+import errno
+import math
+import os
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from random import Random
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.verify.streams.poller import SimPoller
+from quorate.bench.verify.streams.schedule import TrioHeap
+from quorate.bench.verify.streams.sockets import Shape, SimSocket, SimStream
+from quorate.bench.verify.world.clock import Trace
+from quorate.bench.verify.world.network import Weather
+
+RESEND_MS: Final = 200
+"""The delay of a retransmission, and the longest one after a cut."""
+SYN_AGAIN_MS: Final = 250
+"""The delay between attempts to reach a host that does not answer."""
+_PER_MILLE: Final = 1000
+_FIRST_DESCRIPTOR: Final = 1 << 24
+"""Above all real ones: clients ask the system about the progress of an upload by its descriptor."""
+
+
+class SimRoute:
+    def __init__(self, internet: Internet, source: str, target: str) -> None:
+        self._internet: Final = internet
+        self.source: Final = source
+        self.target: Final = target
+        self._cuts = 0
+
+    @property
+    def is_cut(self) -> bool:
+        return self._cuts > 0
+
+    @property
+    def is_silent(self) -> bool:
+        return self._internet.is_silent(self.source)
+
+    def cut(self, by: int) -> None:
+        """Adds a cut (1) or removes one (-1)."""
+        self._cuts += by
+
+    def delay_ms(self) -> int:
+        return self._internet.delay_ms()
+
+    def at(self, delay_ms: int, action: Callable[[], None]) -> None:
+        self._internet.heap.after(delay_ms, action)
+
+    def now_ms(self) -> int:
+        return self._internet.heap.now_ms
+
+    def note(self, what: str) -> None:
+        self._internet.trace("net", what)
+
+
+class SimListener(trio.abc.Listener[SimStream]):
+    """A listening socket."""
+
+    def __init__(self, host: Host, port: int) -> None:
+        self._host: Final = host
+        self._port: Final = port
+        self._send, self._receive = trio.open_memory_channel[SimStream](math.inf)
+
+    def offer(self, stream: SimStream) -> None:
+        """Queues an incoming connection."""
+        self._send.send_nowait(stream)
+
+    async def accept(self) -> SimStream:
+        """Accepts the next connection."""
+        return await self._receive.receive()
+
+    async def aclose(self) -> None:
+        """Stops listening, and closes connections that were not accepted."""
+        if self._host.listeners.get(self._port) is self:
+            self.drop()
+            self._receive.close()
+        await trio.lowlevel.checkpoint()
+
+    def drop(self) -> None:
+        """Stops listening because the process has died."""
+        del self._host.listeners[self._port]
+        while self._receive.statistics().current_buffer_used:
+            self._receive.receive_nowait().socket.close()
+
+
+class Host:
+    """The network of one boot: a :class:`~quorate.router.links.network.Network`."""
+
+    def __init__(self, internet: Internet, name: str) -> None:
+        self.name: Final = name
+        self._internet: Final = internet
+        self.sockets: Final[dict[int, SimSocket]] = {}
+        """Open sockets by descriptor. Descriptors are reused at once, as by the system."""
+        self.listeners: Final[dict[int, SimListener]] = {}
+        self.is_dead = False
+
+    def poller(self) -> SimPoller:
+        return SimPoller(self.sockets, self._internet.random)
+
+    def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
+        return self._socket(descriptor).write(parts)
+
+    def read(self, descriptor: int, size: int, /) -> bytes:
+        return self._socket(descriptor).read(size)
+
+    async def wait_readable(self, descriptor: int, /) -> None:
+        await self._socket(descriptor).wait_readable()
+
+    async def wait_writable(self, descriptor: int, /) -> None:
+        await self._socket(descriptor).wait_writable()
+
+    async def dial(self, host: str, port: int) -> SimStream:
+        return await self._internet.dial(self, host, port)
+
+    async def listen(self, host: str, port: int) -> Sequence[trio.abc.Listener[Any]]:
+        await trio.lowlevel.checkpoint()
+        if port in self.listeners:
+            raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
+        self.listeners[port] = SimListener(self, port)
+        return [self.listeners[port]]
+
+    def adopt(self, socket: SimSocket) -> None:
+        """Gives a socket the lowest free descriptor."""
+        numbers = range(_FIRST_DESCRIPTOR, _FIRST_DESCRIPTOR + len(self.sockets) + 1)
+        socket.descriptor = next(number for number in numbers if number not in self.sockets)
+        self.sockets[socket.descriptor] = socket
+
+    def release(self, descriptor: int) -> None:
+        """Frees the descriptor of a closed socket."""
+        del self.sockets[descriptor]
+
+    def die(self, *, silently: bool) -> None:
+        """Ends the process; ``silently``: together with its computer, so that nobody is notified."""
+        self.is_dead = True
+        for socket in list(self.sockets.values()):
+            if silently:
+                socket.vanish()
+            else:
+                socket.close()
+        for listener in list(self.listeners.values()):
+            listener.drop()
+
+    def _socket(self, descriptor: int) -> SimSocket:
+        socket = self.sockets.get(descriptor)
+        if socket is None:
+            raise OSError(errno.EBADF, os.strerror(errno.EBADF))
+        return socket
+
+
+class Internet:
+    """All hosts and routes."""
+
+    def __init__(self, heap: TrioHeap, random: Random, trace: Trace) -> None:
+        self.heap: Final = heap
+        self.trace: Final = trace
+        self.weather = Weather()
+        self.random: Final = random
+        self._routes: Final[dict[tuple[str, str], SimRoute]] = {}
+        self._hosts: Final[dict[str, Host]] = {}
+        self._silent: Final[set[str]] = set()
+        """Names of dead computers: connecting to them gets no answer at all."""
+        self._refusing: Final[dict[str, int]] = {}
+        self._pairs: Final[list[tuple[SimSocket, SimSocket]]] = []
+        self._made = 0
+
+    def host(self, name: str) -> Host:
+        """Adds the host of a new boot."""
+        self._silent.discard(name)
+        self._hosts[name] = Host(self, name)
+        return self._hosts[name]
+
+    def kill(self, host: Host, *, silently: bool) -> None:
+        """Ends a boot."""
+        host.die(silently=silently)
+        if silently:
+            self._silent.add(host.name)
+
+    def is_silent(self, name: str) -> bool:
+        """Whether the computer of that name is dead."""
+        return name in self._silent
+
+    def delay_ms(self) -> int:
+        """The delay of a packet, including retransmissions."""
+        weather = self.weather
+        delay = self.random.randint(*weather.delay_ms)
+        while self.random.randrange(_PER_MILLE) < weather.drop:
+            delay += RESEND_MS
+        return delay
+
+    # --- What goes wrong ------------------------------------------------------------------------------
+
+    def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
+        """Blocks the way from the first to the second host of each pair, until as many calls of
+        :meth:`open`."""
+        for source, target in pairs:
+            self.route(source, target).cut(1)
+
+    def open(self, pairs: Iterable[tuple[str, str]]) -> None:
+        """Undoes one :meth:`cut`. Held-back data arrives after a while."""
+        for source, target in pairs:
+            route = self.route(source, target)
+            route.cut(-1)
+            for pair in self._open_pairs():
+                for socket in pair:
+                    if socket.route is route:
+                        self.heap.after(self.random.randint(0, RESEND_MS), socket.advance)
+
+    def refuse(self, name: str, by: int) -> None:
+        """Makes a host refuse connections (1), or undoes that (-1)."""
+        self._refusing[name] = self._refusing.get(name, 0) + by
+
+    def reset(self, pick: int, name: str | None = None) -> None:
+        """Breaks a connection, chosen by ``pick``, at both ends; with ``name``, one of that host."""
+        pair = self._some_pair(pick, name)
+        if pair is not None:
+            self.trace("fault", f"resets {pair[0].name}")
+            self._break(pair)
+
+    def disconnect(self, name: str) -> None:
+        """Breaks all connections of a host."""
+        for pair in list(self._open_pairs()):
+            if name in (pair[0].route.source, pair[0].route.target):
+                self._break(pair)
+
+    def lose(self, pick: int) -> Callable[[], None] | None:
+        """Silences a connection, chosen by ``pick``: nothing arrives any more, and neither end is notified.
+        Returns a function that notifies both."""
+        pair = self._some_pair(pick)
+        if pair is None:
+            return None
+        self.trace("fault", f"silences {pair[0].name}")
+        for socket in pair:
+            socket.lose()
+        return partial(self._break, pair)
+
+    def _some_pair(self, pick: int, name: str | None = None) -> tuple[SimSocket, SimSocket] | None:
+        pairs = [
+            pair for pair in self._open_pairs()
+            if name is None or name in (pair[0].route.source, pair[0].route.target)
+        ]
+        return pairs[pick % len(pairs)] if pairs else None
+
+    def _break(self, pair: tuple[SimSocket, SimSocket]) -> None:
+        for socket in pair:
+            socket.reset()
+
+    def _open_pairs(self) -> list[tuple[SimSocket, SimSocket]]:
+        self._pairs[:] = [pair for pair in self._pairs if any(end.is_alive for end in pair)]
+        return self._pairs
+
+    def route(self, source: str, target: str) -> SimRoute:
+        """The route from one name to another."""
+        found = self._routes.get((source, target))
+        if found is None:
+            found = self._routes[source, target] = SimRoute(self, source, target)
+        return found
+
+    # --- Connections ----------------------------------------------------------------------------------
+
+    async def dial(self, source: Host, name: str, port: int) -> SimStream:
+        """Connects from a host to a port at a name. Raises ``OSError``."""
+        out, back = self.route(source.name, name), self.route(name, source.name)
+        await self._cross(out, name)
+        if source.is_dead:
+            raise OSError(errno.ENETDOWN, os.strerror(errno.ENETDOWN))
+        target = self._hosts.get(name)
+        listener = target.listeners.get(port) if target is not None else None
+        if target is None or listener is None or self._refusing.get(name, 0) > 0:
+            self.trace("net", f"{source.name} is refused by {name}:{port}")
+            await self._cross(back, source.name)
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        self._made += 1
+        near, far = self._pair(source, target, port, f"{source.name}>{name}#{self._made}")
+        listener.offer(SimStream(far))
+        try:
+            await self._cross(back, source.name)
+        except BaseException:
+            near.close()
+            raise
+        return SimStream(near)
+
+    def _pair(self, source: Host, target: Host, port: int, name: str) -> tuple[SimSocket, SimSocket]:
+        shape = Shape.draw(self.random)
+        self.trace("net", f"{name} is made, {shape}")
+        near = SimSocket(
+            target.name, port, self.route(source.name, target.name), shape, self.random, name, source.release
+        )
+        far = SimSocket(
+            source.name, 40_000 + self._made, self.route(target.name, source.name), shape, self.random,
+            f"{target.name}<{source.name}#{self._made}", target.release,
+        )
+        near.other, far.other = far, near
+        source.adopt(near)
+        target.adopt(far)
+        self._pairs.append((near, far))
+        return near, far
+
+    async def _cross(self, route: SimRoute, name: str) -> None:
+        """Waits until a packet has reached a name; resends it while nothing answers."""
+        wait_ms = route.delay_ms()
+        while True:
+            await trio.sleep(wait_ms / 1000)
+            if not route.is_cut and name not in self._silent:
+                return
+            wait_ms = SYN_AGAIN_MS

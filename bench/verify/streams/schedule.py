@@ -1,0 +1,105 @@
+"""Makes trio deterministic: the same seed gives the same run, in any process.
+
+Trio draws the order in which tasks run, breaks ties between deadlines by the addresses of objects, and
+cancels the tasks of a scope in the order of a set. Trio has a switch for the first. During a run this module
+gives the other two an order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from heapq import heappush
+from itertools import count
+from random import Random
+from typing import Any, Final
+
+import trio
+from trio._core import _run
+from trio.testing import MockClock
+
+from quorate.bench.verify.world.clock import Heap
+
+_ROUNDING: Final = 1e-6
+"""The fraction of a millisecond by which a jump to a deadline may fall short."""
+
+
+class _Ordered(dict[Any, None]):
+    """A set with the order of insertion."""
+
+    def add(self, member: Any) -> None:
+        """Appends the element unless it is present."""
+        self.setdefault(member)
+
+    def remove(self, member: Any) -> None:
+        """Removes the element. Raises KeyError if it is missing."""
+        del self[member]
+
+    def discard(self, member: Any) -> None:
+        """Removes the element if it is present."""
+        self.pop(member, None)
+
+
+@contextmanager
+def _decided(random: Random) -> Iterator[None]:
+    run: Any = _run  # Trio's internals are not typed.
+    numbers = count()
+    begin = run.CancelStatus.__attrs_post_init__
+    former = run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add
+
+    def add(deadlines: Any, deadline: float, scope: trio.CancelScope) -> None:
+        heappush(deadlines._heap, (deadline, next(numbers), scope))
+        deadlines._active += 1
+
+    def ordered(status: Any) -> None:
+        status._children, status._tasks = _Ordered(), _Ordered()
+        begin(status)
+
+    run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add = True, random, add
+    run.CancelStatus.__attrs_post_init__ = ordered
+    try:
+        yield
+    finally:
+        run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add = former
+        run.CancelStatus.__attrs_post_init__ = begin
+
+
+def run_decided(random: Random, heap: TrioHeap, main: Callable[[], Awaitable[None]]) -> None:
+    """Runs ``main`` on trio, in the time of ``heap`` and in an order that ``random`` draws."""
+    with _decided(random):
+        trio.run(main, clock=heap.clock)
+
+
+class TrioHeap(Heap):
+    """The event heap of ``quorate.bench.verify.world`` on trio's clock, which jumps forward whenever all
+    tasks wait. :meth:`run` runs the events."""
+
+    __slots__ = ("_alarm", "clock")
+
+    def __init__(self) -> None:
+        self.clock: Final = MockClock(autojump_threshold=0)
+        self._alarm: trio.CancelScope | None = None
+        super().__init__()
+
+    @property
+    def now_ms(self) -> int:
+        """Whole milliseconds since the run began."""
+        return int(self.clock.current_time() * 1000 + _ROUNDING)
+
+    @now_ms.setter
+    def now_ms(self, now_ms: int) -> None:
+        """Ignored: trio's clock has the time."""
+
+    def at(self, when_ms: int, action: Callable[[], None]) -> None:
+        super().at(when_ms, action)
+        if self._alarm is not None:
+            self._alarm.deadline = min(self._alarm.deadline, max(when_ms, self.now_ms) / 1000)
+
+    async def run(self) -> None:
+        """Runs all events in time, until cancelled."""
+        while True:
+            self.run_until(self.now_ms)
+            due = self._events[0][0] / 1000 if self._events else float("inf")
+            with trio.CancelScope(deadline=due) as self._alarm:
+                await trio.sleep_forever()
+            self._alarm = None

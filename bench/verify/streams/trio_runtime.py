@@ -1,0 +1,50 @@
+"""The runtime of workloads that run on trio."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from random import Random
+from typing import Final, TypeVar
+
+import trio
+
+from quorate.bench.verify.workloads.runtime import TimeLimit
+
+T = TypeVar("T")
+
+
+async def together(calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
+    """Makes the calls concurrently; returns when all have ended, or raises the first error."""
+    try:
+        async with trio.open_nursery() as nursery:
+            for call in calls:
+                nursery.start_soon(call)
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
+
+
+class TrioRuntime:
+    """See :class:`~quorate.bench.verify.workloads.runtime.Runtime`. All callers must be in one process, whose
+    monotonic clock is their common time. Without ``has_limits`` calls take as long as they need."""
+
+    has_blocks = True
+
+    def __init__(self, random: Random, *, has_limits: bool = True) -> None:
+        self.random: Final = random
+        self._has_limits: Final = has_limits
+
+    def now_ms(self) -> int:
+        return time.monotonic_ns() // 1_000_000
+
+    async def sleep_ms(self, delay_ms: int) -> None:
+        await trio.sleep(delay_ms / 1000)
+
+    async def within(self, limit_ms: int, call: Callable[[], Awaitable[T]]) -> T:
+        with trio.move_on_after(limit_ms / 1000 if self._has_limits else math.inf):
+            return await call()
+        raise TimeLimit
+
+    async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
+        await together(calls)

@@ -1,0 +1,105 @@
+"""A barrier, at which callers wait for each other, and work in rounds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.lock import HELD
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.types.barrier.handle import Barrier, Round
+from quorate.router.client.openers import Openers
+
+PARTIES: Final = 2
+TRIES: Final = 8
+"""How often two parties try to meet at the end."""
+ALONE_MS: Final = 2000
+"""How long each of them waits for the other."""
+
+
+class BarrierWorkload(Workload):
+    """Two parties wait for each other, and two work in rounds. No call passes before enough have begun to
+    wait, and no round ends while another party works in it. Some callers break and reset the barrier."""
+
+    NAME = "barrier"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "meeting") -> None:
+        super().__init__(name)
+        self.passed: Final = [0] * PARTIES
+        """By arrival number: the calls that passed."""
+        self.rounds = 0
+        self._begun = 0
+        self._working: Final[dict[int, tuple[Openers, Round]]] = {}
+        """By token: parties that have entered a round and have not begun to leave it."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        barrier, kind = self._barrier(client), runtime.random.randrange(12)
+        if kind < 6:
+            await self._wait(barrier, runtime)
+        elif kind < 10:
+            await self._work(client, barrier, runtime)
+        elif kind < 11:
+            await attempt(runtime, 2000, barrier.abort)
+        if await attempt(runtime, 2000, barrier.broken):
+            await attempt(runtime, 2000, barrier.reset)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        barrier = self._barrier(client)
+        numbers: list[int] = []
+
+        async def meet() -> None:
+            number = await attempt(runtime, ALONE_MS, barrier.wait)
+            round = await attempt(runtime, ALONE_MS, barrier.enter)
+            if number is not None and round is not None:
+                numbers.append(number)
+            if round is not None:
+                await _leave(round)
+
+        for _ in range(TRIES):
+            # A call of unknown outcome may still come, pass with one party, and leave the other alone.
+            await barrier.reset()
+            numbers.clear()
+            await runtime.together([meet] * PARTIES)
+            if len(numbers) == PARTIES:
+                return
+        raise HistoryViolation(f"{self.name}: two parties did not meet in {TRIES} tries")
+
+    def died(self, client: Openers) -> None:
+        for token in [token for token, (worker, _) in self._working.items() if worker is client]:
+            del self._working[token]
+
+    def _barrier(self, client: Openers) -> Barrier:
+        return client.barrier(self.name, parties=PARTIES)
+
+    async def _wait(self, barrier: Barrier, runtime: Runtime) -> None:
+        self._begun += 1
+        number = await attempt(runtime, runtime.random.choice((50, 1000, 5000)), barrier.wait)
+        if number is None:
+            return
+        self.passed[number] += 1
+        if self.passed[number] * PARTIES > self._begun:
+            raise HistoryViolation(
+                f"{self.name}: {self.passed[number]} calls passed with the arrival number {number}, but only"
+                f" {self._begun} have begun"
+            )
+
+    async def _work(self, client: Openers, barrier: Barrier, runtime: Runtime) -> None:
+        round = await attempt(runtime, runtime.random.choice((50, 1000, 5000)), barrier.enter)
+        if round is None:
+            return
+        self.rounds += 1
+        self._working[round.token] = (client, round)
+        await runtime.sleep_ms(runtime.random.choice((0, 10, 300)))
+        self._working.pop(round.token, None)
+        others = [other for _, other in self._working.values()]
+        if await attempt(runtime, 10_000, lambda: _leave(round)):
+            late = [other for other in others if other.token in self._working and other.state in HELD]
+            if late:
+                raise HistoryViolation(f"{self.name}: {round} ended, but {late} still work")
+
+
+async def _leave(round: Round) -> bool:
+    await round.leave()
+    return True

@@ -1,0 +1,106 @@
+"""Conditional writes, and writes that return the former value."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.bench.verify.workloads.histories import attempt
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.router.client.openers import Openers
+
+Call = Callable[[], Awaitable[Any]]
+
+GUESSES: Final = (0, 1, 2)
+"""The only values, so that a guess of the present one is often right."""
+
+
+class ConditionWorkload(Workload):
+    """Every conditional write, and every one that returns the former value, on a map, a value and a counter.
+    Only the checker judges the results."""
+
+    NAME = "conditions"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "conditions", *, keys: int = 3) -> None:
+        super().__init__(name)
+        self._keys = [f"k{number}" for number in range(keys)]
+        self._revisions: dict[str, int] = {}
+        """By key of the map and by name of the value: the highest revision read so far."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        kind = runtime.random.randrange(4)
+        if kind < 2:
+            made = self._of_map(client, runtime)
+        else:
+            made = self._of_value(client, runtime) if kind == 2 else self._of_counter(client, runtime)
+        await attempt(runtime, runtime.random.choice(LIMITS_MS), made)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """Reads everything once more, so that the checker has to explain the outcome."""
+        entries = client.map(self.name)
+        for key in self._keys:
+            await entries.entry(key)
+        await client.value(self.name + "/value").entry()
+        await client.counter(self.name + "/counter").get()
+
+    def _of_map(self, client: Openers, runtime: Runtime) -> Call:
+        entries, key = client.map(self.name), runtime.random.choice(self._keys)
+        old, new, revision = _guess(runtime), _guess(runtime), self._revisions.get(key, 1)
+        return runtime.random.choice((
+            partial(entries.put_if_absent, key, new),
+            partial(entries.get_and_put, key, new),
+            partial(entries.compare_and_set, key, old, new),
+            partial(entries.compare_and_set, key, old, new),
+            partial(entries.replace, key, new, revision=revision),
+            partial(entries.increment, key, new),
+            partial(entries.remove, key),
+            partial(entries.pop, key),
+            partial(entries.remove, key, revision=revision),
+            partial(self._look, entries, key, key),
+        ))
+
+    def _of_value(self, client: Openers, runtime: Runtime) -> Call:
+        name = self.name + "/value"
+        value, old, new = client.value(name), _guess_any(runtime), _guess_any(runtime)
+        revision = self._revisions.get(name, 0)
+        return runtime.random.choice((
+            partial(value.get_and_set, new),
+            partial(value.compare_and_set, runtime.random.choice((old, None)), new),
+            partial(value.compare_and_set, old, new),
+            partial(value.replace, new, revision=revision),
+            value.unset,
+            partial(value.unset, revision=revision),
+            partial(self._look, value, name),
+        ))
+
+    def _of_counter(self, client: Openers, runtime: Runtime) -> Call:
+        counter, old, new = client.counter(self.name + "/counter"), _guess(runtime), _guess(runtime)
+        return runtime.random.choice((
+            partial(counter.get_and_add, new),
+            partial(counter.compare_and_set, old, new),
+            partial(counter.compare_and_set, old, new),
+            partial(counter.add, -new),
+            partial(counter.set, new),
+            counter.get,
+        ))
+
+    async def _look(self, handle: Any, at: str, *key: str) -> None:
+        """Reads an entry, and remembers its revision for later conditions."""
+        entry = await handle.entry(*key)
+        if entry is not None:
+            self._revisions[at] = max(entry.revision, self._revisions.get(at, 0))
+
+
+def _guess(runtime: Runtime) -> int:
+    return runtime.random.choice(GUESSES)
+
+
+def _guess_any(runtime: Runtime) -> Any:
+    """A number, or a dict with its keys in either order, which makes no difference to equality."""
+    parts = [("a", 1), ("b", _guess(runtime))]
+    if runtime.random.random() < 0.5:
+        parts.reverse()
+    return runtime.random.choice((parts[0][1], dict(parts), dict(parts)))

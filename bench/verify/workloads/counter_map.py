@@ -1,0 +1,78 @@
+"""A counter map, whose numbers must count every addition once."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import pairwise
+from typing import Any
+
+from quorate.bench.verify.workloads.histories import (
+    History,
+    HistoryViolation,
+    attempt,
+    check_increments,
+    complete,
+)
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.types.counter_map.handle import CounterMap
+from quorate.router.client.openers import Openers
+
+
+class CounterMapWorkload(Workload):
+    """Increments of some keys, each of which takes effect exactly once. Other keys get every kind of change,
+    whose results only the checker judges. At the end all listings agree."""
+
+    NAME = "counter-map"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "counts", *, keys: int = 3) -> None:
+        super().__init__(name)
+        self._counted = {f"counted {number}": History() for number in range(keys)}
+        self._changed = [f"changed {number}" for number in range(keys)]
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        numbers = client.counter_map(self.name, pinned=True)
+        if runtime.random.randrange(2):
+            await attempt(runtime, runtime.random.choice(LIMITS_MS), self._change(numbers, runtime))
+            return
+        key = runtime.random.choice(list(self._counted))
+        history = self._counted[key]
+        if runtime.random.randrange(4):
+            operation = history.begin(runtime, f"increment {key}", writes=True)
+            limit_ms = runtime.random.choice(LIMITS_MS)
+            await complete(operation, runtime, lambda: numbers.increment(key), lambda value: value, limit_ms)
+        else:
+            operation = history.begin(runtime, f"get {key}", writes=False)
+            await complete(operation, runtime, lambda: numbers.get(key), lambda value: value)
+
+    def _change(self, numbers: CounterMap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
+        key = runtime.random.choice(self._changed)
+        old, new = runtime.random.randrange(3), runtime.random.randrange(3)
+        return runtime.random.choice((
+            partial(numbers.set, key, new),
+            partial(numbers.add, key, new - old),
+            partial(numbers.get_and_add, key, new),
+            partial(numbers.compare_and_set, key, old, new),
+            partial(numbers.compare_and_set, key, old, new),
+            partial(numbers.discard, key, new + 1),
+            partial(numbers.remove, key),
+            partial(numbers.contains, key),
+            partial(numbers.get, key),
+        ))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        numbers = client.counter_map(self.name, pinned=True)
+        for key in self._changed:
+            await numbers.get(key)
+        found = dict([item async for item in numbers.items()])
+        ranked = [item async for item in numbers.most_common()]
+        is_ordered = all(first[1] >= second[1] for first, second in pairwise(ranked))
+        if dict(ranked) != found or len(ranked) != len(found) or not is_ordered:
+            raise HistoryViolation(f"{self.name}: {ranked} by number, but {found} by key")
+        size, total = await numbers.size(), await numbers.total()
+        if (size, total) != (len(found), sum(found.values())):
+            raise HistoryViolation(f"{self.name}: size {size} and total {total}, but it has {found}")
+        for key, history in self._counted.items():
+            check_increments(f"{self.name}, {key}", history.operations, found.get(key, 0))

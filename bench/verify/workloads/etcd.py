@@ -1,0 +1,274 @@
+"""The key space of etcd's clients: transactions with etcd's revisions, and entries that end with leases."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import Any, Final
+
+from quorate.bench.verify.checker.models.etcd import Space
+from quorate.bench.verify.workloads.histories import (
+    History,
+    HistoryViolation,
+    attempt,
+    check_real_time,
+    complete,
+)
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.errors import CommandRefused, Compacted
+from quorate.primitives.types.etcd.handle import (
+    Etcd,
+    EtcdCheck,
+    EtcdDelete,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdPut,
+    EtcdRange,
+    EtcdRelation,
+    EtcdResult,
+    EtcdTarget,
+    EtcdTransaction,
+)
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.router.client.openers import Openers
+
+KEYS: Final = (b"a", b"b", b"c", b"d")
+MANY: Final = 12
+"""Entries that are set and removed together."""
+KEPT: Final = 300
+"""Compactions leave about so many revisions."""
+
+
+class EtcdWorkload(Workload):
+    """Transactions, reads of earlier revisions and compactions.
+
+    The watch of the whole history tells at the end what the entries were at each revision. Every result must
+    agree with that, and the revisions must have no gaps."""
+
+    NAME = "etcd"
+
+    def __init__(self, name: str = "etcd") -> None:
+        super().__init__(name)
+        self.history = History()
+        self._value = 0
+        """No value is written by two transactions."""
+        self._told: list[tuple[EtcdTransaction, EtcdResult]] = []
+        """Transactions that were answered."""
+        self._seen: dict[int, tuple[EtcdEntry, ...]] = {}
+        """By revision: what a listing showed."""
+        self._compacted = 0
+        """The latest revision that a caller asked to compact."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        entries, dice = client.etcd(self.name), runtime.random.randrange(20)
+        if dice < 11:
+            await self._exchange(entries, runtime)
+        elif dice < 13:
+            value = self._next()
+            filled = [EtcdPut(b"many/%02d" % number, value) for number in range(MANY)]
+            await self._transact(entries, runtime, EtcdTransaction((), tuple(filled)))
+        elif dice < 15:
+            steps = (EtcdDelete(b"many/", b"many0", EtcdFlag.PREVIOUS), EtcdRange(b"\0", b"\0"))
+            await self._transact(entries, runtime, EtcdTransaction((), steps))
+        elif dice < 19 or len(self._told) < KEPT:
+            await attempt(runtime, None, lambda: self._look(entries, runtime))
+        else:
+            revision = self._told[-KEPT][1].revision
+            await attempt(runtime, None, lambda: self._compact(entries, revision))
+
+    def _next(self) -> bytes:
+        self._value += 1
+        return b"%d" % self._value
+
+    async def _exchange(self, entries: Etcd, runtime: Runtime) -> None:
+        """Reads two entries, and changes both if no other caller has done so."""
+        one, two = runtime.random.sample(KEYS, 2)
+        seen = await self._transact(
+            entries, runtime, EtcdTransaction((), (EtcdRange(one), EtcdRange(two)))
+        )
+        if seen is None:
+            return
+        revisions = [page.entries[0].mod_revision if page.entries else 0 for page in seen.results]
+        checks = tuple([
+            EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, at)
+            for key, at in zip((one, two), revisions, strict=True)
+        ])
+        put = EtcdPut(one, self._next(), flags=EtcdFlag.PREVIOUS)
+        other = runtime.random.choice((EtcdPut(two, self._next()), EtcdDelete(two)))
+        made = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
+        await self._transact(entries, runtime, made)
+
+    async def _transact(
+        self, entries: Etcd, runtime: Runtime, made: EtcdTransaction
+    ) -> EtcdResult | None:
+        operation = self.history.begin(runtime, f"transact {made}", writes=False)
+        result = await complete(
+            operation, runtime, lambda: entries.transact(*made), lambda result: result.revision,
+            runtime.random.choice(LIMITS_MS),
+        )
+        if result is not None:
+            self._told.append((made, result))
+        return result
+
+    async def _look(self, entries: Etcd, runtime: Runtime) -> None:
+        """Lists the entries at an earlier revision."""
+        if not self._told:
+            return
+        revision = runtime.random.choice(self._told[-2 * KEPT :])[1].revision
+        try:
+            found = tuple([entry async for entry in entries.range(revision=revision)])
+        except Compacted as error:
+            if revision >= self._compacted:
+                raise HistoryViolation(f"{self.name}: revision {revision} is gone: {error}") from error
+            return
+        if self._seen.setdefault(revision, found) != found:
+            raise HistoryViolation(
+                f"{self.name}: revision {revision} has {found} after {self._seen[revision]}"
+            )
+
+    async def _compact(self, entries: Etcd, revision: int) -> None:
+        self._compacted = max(self._compacted, revision)
+        with suppress(Compacted):  # Another caller was faster, or this one asks again.
+            await entries.compact(revision)
+
+    # --- The judgement --------------------------------------------------------------------------------
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.etcd(self.name)
+        last = await entries.put("end", "")
+        oldest = (await entries.history()).oldest
+        if oldest > self._compacted:
+            raise HistoryViolation(f"{self.name}: is compacted to {oldest}, not {self._compacted}")
+        first = oldest or 1
+        states = {first: {entry.key: entry async for entry in entries.range(revision=first)}}
+        async with entries.watch(revision=first) as events:
+            async for event in events:
+                self._take(states, event)
+                if event.revision == last:
+                    break
+        for revision, seen in self._seen.items():
+            if revision >= first and _listed(states[revision]) != seen:
+                there = _listed(states[revision])
+                raise HistoryViolation(f"{self.name}: revision {revision} is {there}, but showed {seen}")
+        for made, result in self._told:
+            if result.revision > first and not _agrees(made, result, states):
+                raise HistoryViolation(f"{self.name}: {made} cannot have led to {result}")
+        if len(states[last]) != await entries.size():
+            raise HistoryViolation(f"{self.name}: has another size than its {len(states[last])} entries")
+        check_real_time(self.history.operations)
+
+    def _take(self, states: dict[int, dict[bytes, EtcdEntry]], event: Any) -> None:
+        """Applies the next event of the watch."""
+        latest = max(states)
+        if event.revision not in (latest, latest + 1) or latest == min(states) == event.revision:
+            raise HistoryViolation(f"{self.name}: {event} follows revision {latest}")
+        if event.revision > latest:
+            states[event.revision] = dict(states[latest])
+        if event.kind == "put":
+            states[event.revision][event.key] = event.value
+        else:
+            del states[event.revision][event.key]
+
+
+def _listed(entries: dict[bytes, EtcdEntry]) -> tuple[EtcdEntry, ...]:
+    return tuple([entries[key] for key in sorted(entries)])
+
+
+def _agrees(
+    made: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]
+) -> bool:
+    """Whether the transaction led to the revision of its result, or changed nothing there."""
+    for before in (result.revision - 1, result.revision):
+        space = Space(states[before].values(), before)
+        outcome = space.transact(made)
+        if (
+            space.revision == result.revision and outcome == (result.held, result.results)
+            and space.entries == states[result.revision]
+        ):
+            return True
+    return False
+
+
+class EtcdEntryWorkload(Workload):
+    """Puts, conditional replaces, removals and reads of single keys, judged by their revisions."""
+
+    NAME = "etcd-entries"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "entries") -> None:
+        super().__init__(name)
+        self.history = History()
+        self._value = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        entries, key = client.etcd(self.name), f"k{runtime.random.randrange(4)}"
+        self._value += 1
+        value, dice = json.dumps(self._value).encode(), runtime.random.randrange(10)
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        if dice < 4:
+            operation = self.history.begin(runtime, f"put {key} {self._value}", writes=True)
+            await complete(
+                operation, runtime, lambda: entries.put(key, value), lambda revision: revision, limit_ms
+            )
+        elif dice < 7:
+            await attempt(runtime, limit_ms, lambda: entries.get(key))
+        elif dice < 8:
+            await attempt(runtime, limit_ms, lambda: entries.put_if_absent(key, value))
+        elif dice < 9:
+            known = [one.position for one in self.history.operations if one.position]
+            revision = runtime.random.choice([0, *known[-4:]])
+            await attempt(runtime, limit_ms, lambda: entries.replace(key, value, revision=revision))
+        else:
+            await attempt(runtime, limit_ms, lambda: entries.remove(key))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        operation = self.history.begin(runtime, "put end", writes=True)
+        await complete(
+            operation, runtime, lambda: client.etcd(self.name).put("end", b""), lambda revision: revision
+        )
+        check_real_time(self.history.operations)
+
+
+class EtcdLeaseWorkload(Workload):
+    """Entries that end with a lease: when it is revoked, or after a time. None may stay behind."""
+
+    NAME = "etcd-lease"
+    TTL_S: Final = 2
+
+    def __init__(self, name: str = "servers of etcd") -> None:
+        super().__init__(name)
+        self._made = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        entries, dice = client.etcd(self.name), runtime.random.randrange(10)
+        self._made += 1
+        prefix, count = b"%d/" % self._made, runtime.random.choice((1, 3, MANY))
+
+        async def use() -> None:
+            begun_ms = runtime.now_ms()
+            lease = await entries.grant(self.TTL_S)
+            filled = [EtcdPut(prefix + b"%d" % number, b"%d" % lease, lease) for number in range(count)]
+            try:
+                await entries.transact([], filled)
+            except CommandRefused as refused:
+                if str(refused) == Refusal.LEASE_NOT_FOUND and _may_have_ended(begun_ms):
+                    return
+                raise
+            if dice < 3 and await entries.renew(lease):
+                begun_ms = runtime.now_ms()
+            found = await entries.size(prefix=prefix)
+            if found != count and not _may_have_ended(begun_ms):
+                raise HistoryViolation(f"{self.name}: entries ended before the lease {lease}")
+            if dice > 5 and await entries.revoke(lease) and (found := await entries.size(prefix=prefix)):
+                raise HistoryViolation(f"{self.name}: {found} entries outlive the lease {lease}")
+
+        def _may_have_ended(begun_ms: int) -> bool:
+            return runtime.now_ms() - begun_ms >= 500 * self.TTL_S
+
+        await attempt(runtime, runtime.random.choice(LIMITS_MS), use)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.etcd(self.name)
+        while await entries.leases() or await entries.size():
+            await runtime.sleep_ms(500)  # Times to live have still to end.

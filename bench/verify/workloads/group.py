@@ -1,0 +1,114 @@
+"""A group of clients, whose members see each other and handle each other's messages."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.lock import HELD, LockWorkload
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.group.handle import Group, Membership
+from quorate.router.client.openers import Openers
+
+CONTENDED: Final = "one"
+"""The id for which callers contend."""
+ALONE_PAUSE_MS: Final = 200
+ALONE_MS: Final = 30_000
+"""The time within which members of dead clients must be gone."""
+
+
+class GroupWorkload(LockWorkload):
+    """Callers contend for the member of one id, used like a lock. Others join with ids of their own, are
+    listed as long as their leases are valid, and handle messages. Each message is acknowledged at most once,
+    and its sender gets the reply of the member that handled it."""
+
+    NAME = "group"
+
+    def __init__(self, name: str = "peers") -> None:
+        super().__init__(name)
+        self.replies = 0
+        self._sent = 0
+        self._joined = 0
+        self._handled: dict[int, set[object]] = {}
+        """By message: the ids of the members that replied to it, whether or not the sender got the reply."""
+        self._done: set[int] = set()
+        """Messages whose acknowledgement was accepted."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        kind = runtime.random.randrange(10)
+        if kind < 3:
+            await super().call(client, runtime)
+        elif kind < 7:
+            await self._serve(client, runtime)
+        else:
+            await self._send(client, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        await super().finish(client, runtime)
+        group = client.group(self.name)
+        until_ms = runtime.now_ms() + ALONE_MS
+        while left := [member.id async for member in group]:
+            if runtime.now_ms() > until_ms:
+                raise HistoryViolation(f"{self.name}: {left} are still members after all have left")
+            await runtime.sleep_ms(ALONE_PAUSE_MS)
+
+    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+        group = client.group(self.name)
+        return await (group.join(CONTENDED) if wait else group.try_join(CONTENDED))
+
+    # --- Members --------------------------------------------------------------------------------------
+
+    async def _serve(self, client: Openers, runtime: Runtime) -> None:
+        """Joins with a new id, handles some messages, and leaves."""
+        group = client.group(self.name)
+        self._joined += 1
+        id = f"member {self._joined}"
+        membership = await attempt(runtime, 10_000, lambda: group.join(id))
+        if membership is None:
+            return
+        listed = await attempt(runtime, 10_000, lambda: _ids(group))
+        if listed is not None and id not in listed and membership.state in HELD:
+            raise HistoryViolation(f"{self.name}: {id} is a member, but only {sorted(listed)} are listed")
+        for _ in range(runtime.random.choice((0, 1, 3, 10))):
+            await self._handle(membership, id, runtime)
+        await attempt(runtime, None, membership.release)
+
+    async def _handle(self, membership: Membership, id: str, runtime: Runtime) -> None:
+        message = await attempt(runtime, runtime.random.choice((5, 50, 1000)), membership.receive)
+        if message is None:
+            return
+        number = message.value
+        if number in self._done:
+            raise HistoryViolation(f"{self.name}: {id} receives {number} after it was acknowledged")
+        if runtime.random.randrange(8) == 0:
+            return  # Leaves it to another member.
+        self._handled.setdefault(number, set()).add(id)
+        if await attempt(runtime, None, lambda: membership.acknowledge(message, -number)):
+            if number in self._done:
+                raise HistoryViolation(f"{self.name}: {number} is acknowledged twice")
+            self._done.add(number)
+
+    # --- Senders --------------------------------------------------------------------------------------
+
+    async def _send(self, client: Openers, runtime: Runtime) -> None:
+        """Sends a number to any member, or to one that joined lately. The reply is the negative number."""
+        group = client.group(self.name)
+        self._sent += 1
+        number, limit_ms = self._sent, runtime.random.choice((50, 1000, 5000))
+        last = self._joined
+        id = runtime.random.choice((None, f"member {last}", f"member {last - 1}"))
+        reply = await attempt(
+            runtime, limit_ms, lambda: group.send_any(number) if id is None else group.send(id, number)
+        )
+        if reply is None:
+            return
+        self.replies += 1
+        if reply.value != -number or reply.id not in self._handled.get(number, ()):
+            raise HistoryViolation(f"{self.name}: {number} has the reply {reply}, which no member gave")
+        if id is not None and reply.id != id:
+            raise HistoryViolation(f"{self.name}: {reply.id} acknowledges {number}, which was sent to {id}")
+
+
+async def _ids(group: Group) -> set[Any]:
+    return {member.id async for member in group.members()}

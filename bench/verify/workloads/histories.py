@@ -1,0 +1,133 @@
+"""Calls with what they returned, and checks that a correct cluster can have returned it.
+
+A call of unknown outcome stays open for ever: it may take effect once, at any time after it began. Some
+results are positions (a revision, a counter's value) that order all changes of an object. Then the object is
+linearizable if that order agrees with real time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import pairwise
+from typing import Final, TypeVar
+
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit, within
+from quorate.primitives.errors import QuorateError, Retry
+
+T = TypeVar("T")
+
+
+class HistoryViolation(AssertionError):
+    """No correct cluster can have given these results."""
+
+
+class Operation:
+    """One call: when it began and ended, and its position in the order of its object's changes."""
+
+    __slots__ = ("begun_ms", "ended_ms", "is_void", "label", "position", "writes")
+
+    def __init__(self, begun_ms: int, label: str, writes: bool) -> None:
+        self.begun_ms: Final = begun_ms
+        self.label: Final = label
+        self.writes: Final = writes
+        self.ended_ms: int | None = None
+        """None: its outcome is unknown."""
+        self.position: int | None = None
+        """A value or revision that only grows; None: unknown."""
+        self.is_void = False
+        """It was refused, and certainly took no effect."""
+
+    def __repr__(self) -> str:
+        return f"{self.label} [{self.begun_ms}-{self.ended_ms}] at {self.position}"
+
+
+class History:
+    """The calls on one object."""
+
+    __slots__ = ("_operations",)
+
+    def __init__(self) -> None:
+        self._operations: list[Operation] = []
+
+    @property
+    def operations(self) -> list[Operation]:
+        """All calls but the refused ones."""
+        return [operation for operation in self._operations if not operation.is_void]
+
+    def begin(self, runtime: Runtime, label: str, *, writes: bool) -> Operation:
+        """Notes a call that is about to be made."""
+        operation = Operation(runtime.now_ms(), label, writes)
+        self._operations.append(operation)
+        return operation
+
+
+async def attempt(runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]]) -> T | None:
+    """The result of ``call``, or None if it failed as calls may under faults. Raises HistoryViolation for any
+    other error."""
+    try:
+        return await within(runtime, limit_ms, call)
+    except TimeLimit:
+        return None
+    except QuorateError as error:
+        if error.retry is Retry.NEVER:
+            raise HistoryViolation(f"{type(error).__name__}: {error}") from error
+        return None
+
+
+async def complete(
+    operation: Operation, runtime: Runtime, call: Callable[[], Awaitable[T]],
+    position: Callable[[T], int | None], limit_ms: int | None = None,
+) -> T | None:
+    """Makes the call and notes when it ended and its position. Returns its result, or None if it failed as
+    calls may under faults. Raises HistoryViolation for any other error."""
+    try:
+        result = await within(runtime, limit_ms, call)
+    except TimeLimit:
+        return None
+    except QuorateError as error:
+        if error.retry is Retry.NEVER:
+            raise HistoryViolation(f"{operation}: {type(error).__name__}: {error}") from error
+        operation.is_void = error.retry is Retry.SAFE
+        return None
+    operation.ended_ms = runtime.now_ms()
+    operation.position = position(result)
+    return result
+
+
+def check_real_time(operations: Iterable[Operation]) -> None:
+    """Checks that each call has a higher position than every call that ended before it began; a read may have
+    the same one. Raises HistoryViolation."""
+    known = [operation for operation in operations if operation.position is not None]
+    ended = sorted((one for one in known if one.ended_ms is not None), key=lambda one: one.ended_ms or 0)
+    last: Operation | None = None
+    at = 0
+    for operation in sorted(known, key=lambda one: one.begun_ms):
+        while at < len(ended) and (ended[at].ended_ms or 0) < operation.begun_ms:
+            if last is None or place(ended[at]) > place(last):
+                last = ended[at]
+            at += 1
+        if last is not None and place(operation) < place(last) + operation.writes:
+            raise HistoryViolation(f"{operation} began after {last} had ended, but has an earlier position")
+
+
+def check_increments(name: str, operations: list[Operation], final: int) -> None:
+    """Checks that every increment of a number took effect exactly once. Their positions are what they
+    returned, and ``final`` is the number at the end. Raises HistoryViolation."""
+    increments = [operation for operation in operations if operation.writes]
+    values = sorted(place(operation) for operation in increments if operation.position is not None)
+    for value, after in pairwise(values):
+        if value == after:
+            raise HistoryViolation(f"{name}: two increments returned {value}")
+    if not max([len(values), *values[-1:]]) <= final <= len(increments):
+        raise HistoryViolation(
+            f"{name} is {final}: {len(values)} of {len(increments)} increments were acknowledged,"
+            f" up to {values[-1:]}"
+        )
+    check_real_time(operations)
+
+
+def place(operation: Operation) -> int:
+    """The operation's position. Raises HistoryViolation if it is unknown."""
+    if operation.position is None:
+        raise HistoryViolation(f"{operation} has no position")
+    return operation.position

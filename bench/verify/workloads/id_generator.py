@@ -1,0 +1,51 @@
+"""An id generator, whose ids are unique among all callers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.types.id_generator.handle import IdGenerator
+from quorate.router.client.openers import Openers
+
+BLOCK: Final = 4
+
+
+class IdGeneratorWorkload(Workload):
+    """Callers take single ids, from blocks that their clients fetch, and several at once. No id comes
+    twice."""
+
+    NAME = "id_generator"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "ids") -> None:
+        super().__init__(name)
+        self.seen: Final[set[int]] = set()
+        self._handles: Final[dict[int, tuple[Openers, IdGenerator]]] = {}
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        _, ids = self._handles.setdefault(
+            id(client), (client, client.id_generator(self.name, block=BLOCK))
+        )
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        if runtime.random.randrange(4):
+            found = await attempt(runtime, limit_ms, ids.next)
+            self._add([] if found is None else [found])
+        else:
+            count = runtime.random.randint(1, 2 * BLOCK)
+            self._add(await attempt(runtime, limit_ms, lambda: ids.take(count)) or [])
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        ids = client.id_generator(self.name)
+        last = await ids.last()
+        if self.seen and max(self.seen) > last:
+            raise HistoryViolation(f"{self.name}: the last id is {last}, but {max(self.seen)} was given")
+        self._add(await ids.take(1))
+
+    def _add(self, ids: range | list[int]) -> None:
+        for one in ids:
+            if one in self.seen:
+                raise HistoryViolation(f"{self.name}: {one} is given twice")
+            self.seen.add(one)

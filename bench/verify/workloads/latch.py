@@ -1,0 +1,56 @@
+"""A latch, which lets callers pass when its count is 0."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.router.client.openers import Openers
+
+FIRST_MAX: Final = 4
+"""The highest count that a caller sets."""
+
+
+class LatchWorkload(Workload):
+    """Callers count down, wait, look at the count, and set it again. The history is checked by the model. At
+    the end all that wait pass together, and none before."""
+
+    NAME = "latch"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "start") -> None:
+        super().__init__(name)
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        latch, random = client.latch(self.name), runtime.random
+        kind, limit_ms = random.randrange(10), random.choice(LIMITS_MS)
+        if kind < 4:
+            n = random.randint(1, 2)
+            left = await attempt(runtime, limit_ms, lambda: latch.count_down(n))
+            if left is not None and not 0 <= left < FIRST_MAX:
+                raise HistoryViolation(f"{self.name}: {left} is left of at most {FIRST_MAX}")
+        elif kind < 7:
+            await attempt(runtime, random.choice((20, 300, 2000)), latch.wait)
+        elif kind < 9:
+            await attempt(runtime, limit_ms, latch.count)
+        else:
+            count = random.randint(1, FIRST_MAX)
+            await attempt(runtime, limit_ms, lambda: latch.reset(count))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        latch = client.latch(self.name)
+        await latch.reset(FIRST_MAX)
+        passed: list[bool] = []
+
+        async def wait() -> None:
+            await latch.wait()
+            passed.append(True)
+
+        async def count_down() -> None:
+            while len(passed) < 2:  # A call of unknown outcome may set the count once more.
+                await latch.count_down(FIRST_MAX)
+                await runtime.sleep_ms(50)
+
+        await runtime.together([wait, wait, count_down])

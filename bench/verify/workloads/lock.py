@@ -1,0 +1,128 @@
+"""A lock, whose holders change a fenced number."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import Held
+from quorate.router.client.openers import Openers
+
+HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)
+"""States of a grant that exclude any other holder."""
+
+
+class Fenced:
+    """A number outside the cluster that a lock guards. It refuses fencing tokens below the highest that it
+    has seen."""
+
+    __slots__ = ("changes", "number", "token")
+
+    def __init__(self) -> None:
+        self.token = 0
+        self.number = 0
+        self.changes = 0
+
+    def read(self, token: int) -> int | None:
+        """The number; None if the token is outdated."""
+        if token < self.token:
+            return None
+        self.token = token
+        return self.number
+
+    def write(self, token: int, number: int) -> bool:
+        """Sets the number; False if the token is outdated."""
+        if token < self.token:
+            return False
+        self.token = token
+        self.number = number
+        self.changes += 1
+        return True
+
+
+class LockWorkload(Workload):
+    """Contention for one lock. Each holder reads a fenced number, and raises it by one before the release."""
+
+    NAME = "lock"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "guard") -> None:
+        super().__init__(name)
+        self.guarded = Fenced()
+        self.grants = 0
+        self._granted_last = 0
+        self._holders: dict[int, tuple[Openers, Held]] = {}
+        """By token, the grants whose release has not begun, each with its client."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        limit = runtime.random.choice((100, 1000, 10_000, 60_000))
+        wait = runtime.random.randrange(5) > 0
+        try:
+            grant = await runtime.within(limit, lambda: self._ask(client, wait))
+        except TimeLimit:
+            return
+        except QuorateError as error:
+            if error.retry is Retry.NEVER:
+                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+            return
+        if grant is not None:
+            self._granted(client, grant)
+            await self._use(grant, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        grant = await self._ask(client, True)
+        if grant is None:
+            raise HistoryViolation(f"{self.name}: a waiting call was refused the lock")
+        self._granted(client, grant)
+        del self._holders[grant.token]
+        await grant.release()
+        if self.guarded.number != self.guarded.changes:
+            raise HistoryViolation(
+                f"{self.name}: after {self.guarded.changes} increments the number is {self.guarded.number}"
+            )
+
+    def died(self, client: Openers) -> None:
+        for token in [token for token, (holder, _) in self._holders.items() if holder is client]:
+            del self._holders[token]
+
+    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+        """Asks for a grant; None if it was refused, which may happen only without ``wait``."""
+        lock = client.lock(self.name)
+        return await (lock.acquire() if wait else lock.try_acquire())
+
+    def _granted(self, client: Openers, grant: Held) -> None:
+        if grant.state not in HELD:
+            raise HistoryViolation(f"{self.name}: a new grant is already {grant.state}")
+        self._check(grant, [held for _, held in self._holders.values() if held.state in HELD])
+        self.grants += 1
+        self._holders[grant.token] = (client, grant)
+
+    def _check(self, grant: Held, others: list[Held]) -> None:
+        """Raises HistoryViolation if the grant cannot have been given while ``others`` are held."""
+        for other in others:
+            raise HistoryViolation(
+                f"{self.name}: {grant.token} is granted while {other.token} is {other.state}"
+            )
+        if grant.token <= self._granted_last:
+            raise HistoryViolation(f"{self.name}: token {grant.token} is granted after {self._granted_last}")
+        self._granted_last = grant.token
+
+    async def _use(self, grant: Held, runtime: Runtime) -> None:
+        await self._work(grant, runtime)
+        self._holders.pop(grant.token, None)
+        with suppress(QuorateError):
+            await grant.release()
+
+    async def _work(self, grant: Held, runtime: Runtime) -> None:
+        """What a holder does."""
+        number = self.guarded.read(grant.token)
+        await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 5, 50, 400, 3000)))
+        sure = grant.state in HELD
+        done = number is not None and self.guarded.write(grant.token, number + 1)
+        if sure and not done:
+            raise HistoryViolation(f"{self.name}: token {grant.token} is outdated while its grant is held")

@@ -1,0 +1,161 @@
+"""Logs, whose readers must all see the same entries, and whose consumers must miss none unnoticed."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import (
+    History,
+    HistoryViolation,
+    attempt,
+    check_real_time,
+    complete,
+)
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.types.log.handle import EntriesMissed, Log, LogEntry
+from quorate.router.client.openers import Openers
+
+CONSUMERS: Final = 3
+
+
+class LogWorkload(Workload):
+    """Appends, reads and consumers that stop and go on.
+
+    Indexes agree with real time. All calls see the same value at an index. A consumer gets each entry, in
+    order, and after a stop none behind the one that it got last.
+    """
+
+    NAME = "log"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "events") -> None:
+        super().__init__(name)
+        self.history = History()
+        self.consumed = 0
+        self._appended = 0
+        self._values: dict[int, int] = {}
+        """What was seen at each index."""
+        self._wanted = dict.fromkeys([f"consumer {number}" for number in range(CONSUMERS)], 0)
+        """By consumer, the index after the last entry that it got."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        log = client.log(self.name)
+        dice = runtime.random.randrange(10)
+        if dice < 6:
+            await self._append(log, runtime)
+        elif dice < 8 and self._values:
+            index = runtime.random.choice(list(self._values))
+            entry = await attempt(runtime, None, lambda: log.get(index))
+            if entry is not None:
+                self._see(entry)
+        else:
+            await self._consume(log, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        found = [entry async for entry in client.log(self.name).read()]
+        self._check_beginning(found)
+        for entry in found:
+            self._see(entry)
+        if lost := self._values.keys() - {entry.index for entry in found} - self._gone(found):
+            raise HistoryViolation(f"{self.name}: the entries {sorted(lost)} are lost")
+        if len({entry.value for entry in found}) < len(found):
+            raise HistoryViolation(f"{self.name}: a value is appended twice")
+        check_real_time(self.history.operations)
+
+    def _check_beginning(self, found: list[LogEntry]) -> None:
+        if found and found[0].index != 0:
+            raise HistoryViolation(f"{self.name}: begins at {found[0].index}, though nothing was removed")
+
+    def _gone(self, found: list[LogEntry]) -> set[int]:
+        """The indexes of entries that may be removed."""
+        return set()
+
+    def _see(self, entry: LogEntry) -> None:
+        value = entry.value
+        if type(value) is not int or self._values.setdefault(entry.index, value) != value:
+            raise HistoryViolation(
+                f"{self.name}: index {entry.index} has {value!r} after {self._values.get(entry.index)}"
+            )
+
+    async def _append(self, log: Log, runtime: Runtime) -> None:
+        self._appended += 1
+        value = self._appended
+        operation = self.history.begin(runtime, f"append {value}", writes=True)
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        index = await complete(operation, runtime, lambda: log.append(value), lambda index: index, limit_ms)
+        if index is not None:
+            self._see(LogEntry(index, value, 0))
+
+    async def _consume(self, log: Log, runtime: Runtime) -> None:
+        """Reads as a consumer for a while. Others may do the same under its name."""
+        name = runtime.random.choice(list(self._wanted))
+        most = runtime.random.choice((1, 5, 150))
+
+        async def read() -> None:
+            wanted: int | None = None
+            async for entry in log.consume(name):
+                self._see(entry)
+                self._check_order(name, entry.index, wanted)
+                wanted = entry.index + 1
+                self._wanted[name] = max(self._wanted[name], wanted)
+                self.consumed += 1
+                if entry.index % most == 0:
+                    break
+
+        await attempt(runtime, runtime.random.choice((50, 500, 3000)), read)
+
+    def _check_order(self, name: str, index: int, wanted: int | None) -> None:
+        if (index > self._wanted[name]) if wanted is None else (index != wanted):
+            raise HistoryViolation(
+                f"{self.name}: {name} gets {index} instead of {wanted or self._wanted[name]}"
+            )
+
+
+class RetentionWorkload(LogWorkload):
+    """A log that keeps a few entries. A consumer learns exactly what it missed."""
+
+    NAME = "retention"
+    IS_RECORDED = False
+    KEPT = 20
+
+    def __init__(self, name: str = "recent") -> None:
+        super().__init__(name)
+        self.missed = 0
+
+    async def _append(self, log: Log, runtime: Runtime) -> None:
+        if self._appended % 10 == 0:
+            await attempt(runtime, None, lambda: log.retain(entries=self.KEPT))
+        await super()._append(log, runtime)
+
+    async def _consume(self, log: Log, runtime: Runtime) -> None:
+        name = runtime.random.choice(list(self._wanted))
+
+        async def read() -> None:
+            expected = await log.saved(name)
+            try:
+                async for entry in log.consume(name):
+                    self._see(entry)
+                    # Another reader of that name may just have learned that, and saved where the log begins.
+                    if (
+                        expected is not None and entry.index > max(expected, self._wanted[name])
+                        and entry.index > (await log.saved(name) or 0)
+                    ):
+                        raise HistoryViolation(f"{self.name}: {name} misses entries without EntriesMissed")
+                    expected = entry.index + 1
+                    self._wanted[name] = max(self._wanted[name], expected)
+                    if runtime.random.random() < 0.2:
+                        break
+            except EntriesMissed as received:
+                self.missed += received.missed
+                self._wanted[name] = max(self._wanted[name], received.first)
+
+        await attempt(runtime, runtime.random.choice((50, 500, 3000)), read)
+
+    def _check_beginning(self, found: list[LogEntry]) -> None:
+        if len(found) > self.KEPT:
+            raise HistoryViolation(f"{self.name}: keeps {len(found)} entries instead of {self.KEPT}")
+
+    def _gone(self, found: list[LogEntry]) -> set[int]:
+        first = found[0].index if found else 0
+        return {index for index in self._values if index < first}

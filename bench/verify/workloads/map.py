@@ -1,0 +1,192 @@
+"""A map: its entries as registers, the locks of its keys, and entries that end with a session."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Protocol
+
+from quorate.bench.verify.workloads.histories import (
+    History,
+    HistoryViolation,
+    Operation,
+    check_real_time,
+    complete,
+    place,
+)
+from quorate.bench.verify.workloads.lock import LockWorkload
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.map.handle import Entry
+from quorate.primitives.wire.codec import Value
+from quorate.router.client.openers import Openers
+
+
+class Registers(Protocol):
+    """Values by name, each with the revision of its last change: the part of a map that
+    :class:`RegisterWorkload` uses."""
+
+    async def put(self, key: str, value: Value) -> int:
+        """Sets a value; returns its revision."""
+
+    async def replace(self, key: str, value: Value, *, revision: int) -> bool:
+        """Sets a value if it still has that revision; returns whether it had."""
+
+    async def entry(self, key: str) -> Entry | None:
+        """A value with its revision, or None."""
+
+
+class RegisterWorkload(Workload):
+    """Puts, conditional replaces and reads of a few entries of a map, judged by their revisions."""
+
+    NAME = "register"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "registers", *, keys: int = 4, pinned: bool = False) -> None:
+        super().__init__(name)
+        self._pinned = pinned
+        self._keys = [f"k{number}" for number in range(keys)]
+        self._histories = {key: History() for key in self._keys}
+        self._written: dict[int, tuple[str, Operation]] = {}
+        """By value, each of which is written once: the key and the call that writes it."""
+        self._replaced: dict[int, int] = {}
+        """By value: the revision on which its successful replace was conditional."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        registers = self._open(client)
+        key = runtime.random.choice(self._keys)
+        kind = runtime.random.randrange(10)
+        if kind < 4:
+            await self._put(registers, runtime, key)
+        elif kind < 9:
+            await self._read(registers, runtime, key)
+        else:
+            revision = await self._read(registers, runtime, key)
+            if revision:
+                await self._replace(registers, runtime, key, revision)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        registers = self._open(client)
+        for key in self._keys:
+            await self._read(registers, runtime, key)
+            self._judge(key)
+
+    def _open(self, client: Openers) -> Registers:
+        return client.map(self.name, pinned=self._pinned)
+
+    async def _put(self, registers: Registers, runtime: Runtime, key: str) -> None:
+        value, operation = self._begin_write(runtime, key, "put")
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        await complete(operation, runtime, lambda: registers.put(key, value), lambda found: found, limit_ms)
+
+    async def _replace(self, registers: Registers, runtime: Runtime, key: str, revision: int) -> None:
+        value, operation = self._begin_write(runtime, key, f"replace at {revision}")
+        call = registers.replace
+        done = await complete(operation, runtime, lambda: call(key, value, revision=revision), lambda _: None)
+        if done:
+            self._replaced[value] = revision
+        elif done is not None:
+            operation.is_void = True
+
+    def _begin_write(self, runtime: Runtime, key: str, label: str) -> tuple[int, Operation]:
+        """A new value and the call that will write it."""
+        value = len(self._written) + 1
+        operation = self._histories[key].begin(runtime, f"{label} {key} {value}", writes=True)
+        self._written[value] = (key, operation)
+        return value, operation
+
+    async def _read(self, registers: Registers, runtime: Runtime, key: str) -> int | None:
+        """The entry's revision; 0: there is no entry; None: the call failed."""
+        operation = self._histories[key].begin(runtime, f"read {key}", writes=False)
+        entry = await complete(
+            operation, runtime, lambda: registers.entry(key), lambda entry: entry.revision if entry else 0
+        )
+        if entry is not None:
+            self._learn(key, entry.value, entry.revision)
+        return operation.position
+
+    def _learn(self, key: str, value: object, revision: int) -> None:
+        """Notes that a read returned ``value`` with ``revision``."""
+        if not isinstance(value, int) or value not in self._written:
+            raise HistoryViolation(f"{key} holds {value!r}, which was never written")
+        at, operation = self._written[value]
+        if at != key or operation.is_void or operation.position not in (None, revision):
+            raise HistoryViolation(f"{key} holds {value!r} at {revision}, but {operation} wrote it")
+        operation.position = revision
+
+    def _judge(self, key: str) -> None:
+        operations = self._histories[key].operations
+        check_real_time(operations)
+        for at, operation in self._written.values():
+            if at == key and operation.is_void and operation.position is not None:
+                raise HistoryViolation(f"{operation} was refused, but took effect")
+        revisions = sorted(place(one) for one in operations if one.writes and one.position is not None)
+        if len(set(revisions)) != len(revisions):
+            raise HistoryViolation(f"{key}: two writes have the same revision, among {revisions}")
+        for value, asked in self._replaced.items():
+            at, operation = self._written[value]
+            if at == key and operation.position is not None:
+                between = [one for one in revisions if asked < one < operation.position]
+                if between:
+                    raise HistoryViolation(f"{operation} succeeded, but the entry had changed at {between}")
+
+
+class KeyLockWorkload(LockWorkload):
+    """Contention for the lock of one key of a map."""
+
+    NAME = "key"
+    IS_RECORDED = False
+
+    def __init__(self, name: str = "guarded") -> None:
+        super().__init__(name)
+
+    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+        lock = client.map(self.name).lock("key")
+        return await (lock.acquire() if wait else lock.try_acquire())
+
+
+class PresenceWorkload(Workload):
+    """Entries that end with the session that put them. Those of dead clients must disappear."""
+
+    NAME = "presence"
+
+    def __init__(self, name: str = "members") -> None:
+        super().__init__(name)
+        self._gone: set[str] = set()
+        """Keys of clients that have died."""
+        self._names: dict[Openers, str] = {}
+        self._named = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        key = self._names.get(client)
+        if key is None:
+            # No key is used twice, so an entry of a dead client is recognised by its key.
+            self._named += 1
+            key = self._names[client] = f"m{self._named}"
+        members = client.map(self.name, pinned=True)
+        kind = runtime.random.randrange(4)
+        with suppress(TimeLimit):
+            try:
+                if kind < 2:
+                    number = runtime.random.randrange(5)
+                    await runtime.within(3000, lambda: members.put(f"{key}/{number}", key, session=True))
+                elif kind == 2:
+                    await runtime.within(3000, lambda: members.remove(f"{key}/0"))
+                else:
+                    await runtime.within(3000, members.size)
+            except QuorateError as error:
+                if error.retry is Retry.NEVER:
+                    raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        members = client.map(self.name, pinned=True)
+        while True:
+            found = [value async for value in members.values()]
+            if not self._gone.intersection(found):
+                break
+            await runtime.sleep_ms(500)  # Sessions of clients that died lately have still to expire.
+
+    def died(self, client: Openers) -> None:
+        if client in self._names:
+            self._gone.add(self._names.pop(client))

@@ -1,0 +1,84 @@
+"""A multimap, whose keys gain and lose values."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from quorate.bench.verify.workloads.histories import History, HistoryViolation, Operation, attempt, complete
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.types.multimap.handle import Multimap
+from quorate.router.client.openers import Openers
+
+
+class MultimapWorkload(Workload):
+    """Values put to one key, each of them once, which keep the order of the calls. Other keys get every kind
+    of change, whose results only the checker judges. At the end all listings agree."""
+
+    NAME = "multimap"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "tags of pages", *, keys: int = 6) -> None:
+        super().__init__(name)
+        self._history = History()
+        self._puts: list[Operation] = []
+        """By value: the call that put it to the key "kept"."""
+        self._changed = [f"changed {number}" for number in range(keys)]
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        of = client.multimap(self.name, pinned=True)
+        if runtime.random.randrange(4):
+            # Few time limits: the checker tries each call of unknown outcome at every place in the order.
+            limit_ms = 2000 if runtime.random.randrange(8) == 0 else None
+            await attempt(runtime, limit_ms, self._change(of, runtime))
+            return
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        value = len(self._puts)
+        operation = self._history.begin(runtime, f"put {value}", writes=True)
+        self._puts.append(operation)
+        is_new = await complete(operation, runtime, lambda: of.put("kept", value), lambda _: None, limit_ms)
+        if is_new is False:
+            raise HistoryViolation(f"{self.name}: {operation} found its value, which no other call puts")
+
+    def _change(self, of: Multimap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
+        key, value = runtime.random.choice(self._changed), runtime.random.randrange(4)
+        return runtime.random.choice((
+            partial(of.put, key, value),
+            partial(of.put, key, value),
+            partial(of.put, key, value),
+            partial(of.remove, key, value),
+            partial(of.remove, key, value),
+            partial(of.replace_values, key, [value, 3 - value]),
+            partial(of.remove_all, key),
+            partial(of.contains, key, value),
+            partial(of.get, key),
+        ))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        of = client.multimap(self.name, pinned=True)
+        found: dict[Any, list[Any]] = {}
+        async for key, value in of.items():
+            found.setdefault(key, []).append(value)
+        for key in ("kept", *self._changed):
+            values = await of.get(key)
+            if values != found.get(key, []):
+                raise HistoryViolation(f"{self.name}: {key!r} has {values}, but lists {found.get(key)}")
+        sizes = await of.size(), await of.key_count()
+        if sizes != (sum(map(len, found.values())), len(found)):
+            raise HistoryViolation(f"{self.name}: sizes of {sizes}, but it has {found}")
+        self._judge(found.get("kept", []))
+
+    def _judge(self, values: list[int]) -> None:
+        """Checks that every put took effect once, and in the order of the calls."""
+        missing = set(range(len(self._puts))) - set(values)
+        lost = [self._puts[value] for value in missing if self._puts[value].ended_ms is not None]
+        if lost or len(values) != len(set(values)):
+            raise HistoryViolation(f"{self.name}: of {values} some came twice, or are missing: {lost}")
+        latest_ms = 0
+        for value in values:
+            operation = self._puts[value]
+            if operation.ended_ms is not None and operation.ended_ms < latest_ms:
+                raise HistoryViolation(f"{self.name}: {operation} is behind a later call, in {values}")
+            latest_ms = max(latest_ms, operation.begun_ms)

@@ -1,0 +1,198 @@
+"""Leases, compaction, retention and the listings of watches: on key spaces, logs and trees."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Callable
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.verify.workloads.histories import attempt
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.errors import CommandRefused, Compacted, OutcomeUnknown
+from quorate.primitives.types.etcd.machine_entries import PASSED_MAX
+from quorate.primitives.types.etcd.wire import (
+    WIDTH_MAX,
+    EtcdCheck,
+    EtcdDelete,
+    EtcdPut,
+    EtcdRange,
+    EtcdRelation,
+    EtcdTarget,
+)
+from quorate.router.client.openers import Openers
+
+TURNS: Final = 3
+"""How many scripts run on one object."""
+TTL_SECONDS: Final = 7 * 86_400
+"""Outlasts every run."""
+LARGE_TURN: Final = 20
+"""The only turn that fills a large key space."""
+
+
+async def _listed(handle: Any) -> list[Any]:
+    found = []
+    async with handle.watch(initial=True, progress=True) as events:
+        while (event := await anext(events)).kind != "progress":
+            if event.kind == "listed":
+                found.append([event.key, event.value])
+    return found
+
+
+async def _change(handle: Any, revision: int) -> list[Any]:
+    async with handle.watch(revision=revision - 1) as events:
+        event = await anext(events)
+    return [event.revision, event.key, event.value]
+
+
+async def _grant(handle: Any, ttl: int) -> Any:
+    return (await handle.grant(ttl)).number
+
+
+async def _revoke(handle: Any, lease: int) -> bool:
+    if not await handle.lease(lease).revoke():
+        raise OutcomeUnknown("revoke() also returns False if the session is lost")
+    return True
+
+
+_METHODS: Final[dict[str, Callable[..., Any]]] = {
+    "tree listed": _listed,
+    "log listed": _listed,
+    "log retain": lambda log, entries: log.retain(entries=entries),
+    "kv listed": _listed,
+    "kv grant": _grant,
+    "kv revoke": _revoke,
+    "kv renew": lambda kv, lease: kv.lease(lease).renew(),
+    "kv lease": lambda kv, lease: kv.lease(lease).info(),
+    "kv lease_keys": lambda kv, lease: kv.lease(lease).keys(),
+    "kv put_leased": lambda kv, key, value, lease: kv.put(key, value, lease=lease),
+    "kv items": lambda kv, revision: kv.items(revision=revision),
+    "etcd change": _change,
+    "etcd grant": lambda etcd, ttl, lease: etcd.grant(ttl, lease=lease),
+    "etcd range": lambda etcd, revision: etcd.range(revision=revision),
+    "etcd size": lambda etcd, revision: etcd.size(revision=revision),
+}
+"""Operations of histories that are more than a method with positional arguments."""
+
+
+class _Object:
+    """Makes recorded calls on one object."""
+
+    def __init__(self, client: Openers, runtime: Runtime, kind: str, name: str) -> None:
+        self._client: Final = client
+        self._handle: Final = Openers.open(client, kind, name)  # A recording handle leaves these calls out.
+        self.runtime: Final = runtime
+
+    async def call(self, op: str, *args: Any, limit_ms: int | None = None) -> Any:
+        """Returns the result, or None if the call failed."""
+        call = partial(self._result, op, args)
+        if isinstance(self._client, RecordingClient):
+            call = partial(self._client.record, self._handle.NAME, self._handle.name, op, list(args), call)
+        return await attempt(self.runtime, limit_ms, call)
+
+    async def shuffle(self, *calls: tuple[Any, ...]) -> None:
+        """Makes the calls in a random order, some with a time limit."""
+        for call in self.runtime.random.sample(calls, len(calls)):
+            await self.call(*call, limit_ms=self.runtime.random.choice(LIMITS_MS))
+
+    async def _result(self, op: str, args: tuple[Any, ...]) -> Any:
+        """Turns refusals into results, because the checker does not judge failed calls."""
+        method = _METHODS.get(f"{self._handle.NAME} {op}") or getattr(type(self._handle), op)
+        try:
+            made = method(self._handle, *args)
+            return [item async for item in made] if isinstance(made, AsyncIterable) else await made
+        except CommandRefused:
+            return "refused"
+        except Compacted as error:
+            if op in ("listed", "transact"):  # These name no revision.
+                raise OutcomeUnknown("a compaction has overtaken the call") from error
+            return "compacted"
+
+
+async def _tree(tree: _Object, n: int) -> None:
+    await tree.shuffle(("create", "/a", n), ("create", f"/{n}", n), ("remove", "/a"), ("listed",))
+
+
+async def _log(log: _Object, n: int) -> None:
+    await log.shuffle(("append", n), ("append", -n), ("retain", n % 3 or None), ("size",), ("listed",))
+
+
+def _of_lease(lease: int) -> list[tuple[Any, ...]]:
+    return [("renew", lease), ("lease", lease), ("lease_keys", lease), ("revoke", lease), ("leases",)]
+
+
+async def _kv(kv: _Object, n: int) -> None:
+    revision, lease = await kv.call("put", "a", n), await kv.call("grant", TTL_SECONDS + n)
+    if revision is not None and lease is not None:
+        await kv.shuffle(
+            *_of_lease(lease), ("put_leased", "a", -n, lease), ("put_leased", "b", n, lease),
+            ("compact", revision), ("keep_history", TTL_SECONDS if n % 2 else None), ("history",),
+            ("items", revision), ("items", None), ("listed",),
+        )
+
+
+async def _etcd(etcd: _Object, n: int) -> None:
+    value = b"%d" % n
+    put = await etcd.call("transact", [], [EtcdPut(b"a", value)])
+    await etcd.call("grant", TTL_SECONDS + n, n)
+    if put is None:
+        return
+    # Comparing the values of a range makes a transaction a large one, which needs an event loop.
+    end = b"c" if trio.lowlevel.in_trio_task() else b""
+    check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, 0, value, end)
+    await etcd.shuffle(
+        *_of_lease(n), ("transact", [], [EtcdPut(b"b", value, n)]),
+        ("transact", [check], [EtcdPut(b"a", b"", n), EtcdRange(b"a", b"c")], [EtcdRange(b"a")]),
+        ("compact", put.revision), ("history",), ("range", put.revision), ("range", None),
+        ("change", put.revision),
+    )
+
+
+async def _large_etcd(etcd: _Object) -> None:
+    """Removes more entries than one query counts, and compacts while the client is still counting them."""
+    for first in range(0, PASSED_MAX + 1, WIDTH_MAX):
+        last = await etcd.call("transact", [], [EtcdPut(b"%d" % (first + at)) for at in range(WIDTH_MAX)])
+        if last is None:
+            return
+
+    async def compact() -> None:
+        for _ in range(3):  # It is refused until the removal has made that revision.
+            if await etcd.call("compact", last.revision + 1) != "refused":
+                return
+
+    await etcd.call("size", None)
+    await etcd.runtime.together([partial(etcd.call, "transact", [], [EtcdDelete(b"\0", b"\0")]), compact])
+    await etcd.call("size", None)
+
+
+_SCRIPTS: Final = (("etcd", _etcd), ("kv", _kv), ("log", _log), ("tree", _tree))
+
+
+class PastWorkload(Workload):
+    """Goes through the types, with a few callers on each new object. Only the checker judges the results.
+
+    It leaves out etcd's large transactions where there is no event loop, as in ``quorate simulate``.
+    """
+
+    NAME = "past"
+    IS_RECORDED = True
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "past") -> None:
+        super().__init__(name)
+        self._turns = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        number = self._turns // TURNS
+        self._turns += 1
+        if self._turns == LARGE_TURN and trio.lowlevel.in_trio_task():
+            await _large_etcd(_Object(client, runtime, "etcd", f"{self.name}/large"))
+        else:
+            kind, script = _SCRIPTS[number % len(_SCRIPTS)]
+            await script(_Object(client, runtime, kind, f"{self.name}/{number}"), self._turns)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """The scripts have read their objects already."""

@@ -1,0 +1,182 @@
+"""Queues, which must deliver each element at most once and in order."""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit, within
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.types.queue.handle import Queue, QueueFull
+from quorate.router.client.openers import Openers
+
+DRAIN_PAUSE_MS: Final = 200
+PUT_BACK_MS: Final = 4000
+"""How long the final check waits for elements that cancelled calls took and put back."""
+
+
+class _Element:
+    """What is known of one element."""
+
+    __slots__ = ("begun_ms", "offered_ms", "taken")
+
+    def __init__(self, begun_ms: int) -> None:
+        self.begun_ms = begun_ms
+        self.offered_ms: int | None = None
+        """When its offer was acknowledged; None: it was not."""
+        self.taken = False
+
+
+class QueueWorkload(Workload):
+    """Elements offered, polled and taken. Each is delivered at most once, and the rest is in the order of the
+    offers. Elements may only be missing if a call of unknown outcome can have taken them."""
+
+    NAME = "queue"
+    IS_RECORDED = True
+    TAKE_LIMITS_MS: ClassVar[tuple[int, ...]] = (2, 5, 10, 20, 300, 2000, 10_000)
+    OFFERED: ClassVar[tuple[int, ...]] = (1, 1, 1, 4)
+    """How many elements a call offers."""
+
+    def __init__(self, name: str = "jobs") -> None:
+        super().__init__(name)
+        self.delivered = 0
+        self.missing = 0
+        """Elements that were offered and never delivered; known at the end."""
+        self._elements: dict[int, _Element] = {}
+        self._void: set[int] = set()
+        """Elements whose offers were refused."""
+        self._open = 0
+        """Calls under way, or of unknown outcome, that may have taken an element."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        if runtime.random.randrange(9) < 5:
+            await self._offer(client, runtime)
+        else:
+            await self._take(client, runtime, wait=runtime.random.random() < 0.5)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        left: list[int] = []
+        until_ms = runtime.now_ms() + PUT_BACK_MS
+        while True:
+            while (element := await self._shift(client, wait=False)) is not None:
+                self._deliver(element)
+                left.append(element)
+            known = [one for one in self._elements.values() if one.offered_ms is not None]
+            self.missing = sum(not one.taken for one in known)
+            if not self.missing or (self.missing <= self._open and runtime.now_ms() > until_ms):
+                break
+            # A cancelled call puts its element back in the background, unless its session has ended.
+            await runtime.sleep_ms(DRAIN_PAUSE_MS)
+        self._check_order(left)
+
+    def _check_order(self, left: list[int]) -> None:
+        """Checks the order of the last elements, unless some may have been put back meanwhile."""
+        last = 0
+        for element in left:
+            one = self._elements[element]
+            if one.offered_ms is not None and one.offered_ms < last and not self._open:
+                raise HistoryViolation(f"{self.name}: {element} is delivered after one offered later")
+            last = max(last, one.begun_ms)
+
+    def _deliver(self, element: int) -> None:
+        one = self._elements.get(element)
+        if one is None or element in self._void:
+            raise HistoryViolation(f"{self.name}: {element!r} is delivered, but was never offered")
+        if one.taken:
+            raise HistoryViolation(f"{self.name}: {element} is delivered twice")
+        one.taken = True
+        self.delivered += 1
+
+    async def _offer(self, client: Openers, runtime: Runtime) -> None:
+        count = runtime.random.choice(self.OFFERED)
+        first = len(self._elements) + 1
+        elements = list(range(first, first + count))
+        for element in elements:
+            self._elements[element] = _Element(runtime.now_ms())
+        limit_ms = runtime.random.choice(LIMITS_MS)
+        try:
+            await within(runtime, limit_ms, lambda: self._append(client, elements))
+        except TimeLimit:
+            return
+        except QuorateError as error:
+            self._judge(error)
+            if error.retry is Retry.SAFE:
+                self._void.update(elements)
+            return
+        for element in elements:
+            self._elements[element].offered_ms = runtime.now_ms()
+
+    async def _take(self, client: Openers, runtime: Runtime, *, wait: bool) -> None:
+        limit_ms = runtime.random.choice(self.TAKE_LIMITS_MS)
+        self._open += 1
+        try:
+            element = await runtime.within(limit_ms, lambda: self._shift(client, wait=wait))
+        except TimeLimit:
+            return
+        except QuorateError as error:
+            self._judge(error)
+            self._open -= error.retry is Retry.SAFE
+            return
+        self._open -= 1
+        if element is not None:
+            self._deliver(element)
+        elif wait:
+            raise HistoryViolation(f"{self.name}: take() returned no element")
+
+    def _judge(self, error: QuorateError) -> None:
+        if error.retry is Retry.NEVER:
+            raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+
+    def _queue(self, client: Openers) -> Queue:
+        return client.queue(self.name)
+
+    async def _append(self, client: Openers, elements: list[int]) -> None:
+        """Offers one element or several."""
+        queue = self._queue(client)
+        if len(elements) == 1:
+            await queue.offer(elements[0])
+        else:
+            await queue.offer_many(elements)
+
+    async def _shift(self, client: Openers, *, wait: bool) -> int | None:
+        """Takes the first element; None if there is none and the call does not ``wait``."""
+        queue = self._queue(client)
+        found: int | None = await (queue.take() if wait else queue.poll())
+        return found
+
+
+class BoundedQueueWorkload(QueueWorkload):
+    """A queue with a small capacity. It refuses an offer only if it can have been full, and never holds more
+    elements than its capacity, except those that cancelled calls put back."""
+
+    NAME = "bounded"
+    TAKE_LIMITS_MS = (2000, 10_000)
+    """Long, because each cancelled call may have made room, which weakens the checks."""
+
+    def __init__(self, name: str = "places", *, capacity: int = 5) -> None:
+        super().__init__(name)
+        self._capacity = capacity
+        self.refused = 0
+        """Offers refused because the queue was full."""
+
+    def _queue(self, client: Openers) -> Queue:
+        return client.queue(self.name, capacity=self._capacity)
+
+    async def _append(self, client: Openers, elements: list[int]) -> None:
+        gone = self.delivered
+        try:
+            await super()._append(client, elements)
+        except QueueFull:
+            self.refused += 1
+            most = len(self._elements) - len(self._void) - gone
+            if most <= self._capacity:  # ``most`` includes the elements of this offer.
+                raise HistoryViolation(
+                    f"{self.name}: an offer of {len(elements)} is refused, but the queue holds at most"
+                    f" {most - len(elements)} of {self._capacity} elements"
+                ) from None
+            raise
+        known = sum(one.offered_ms is not None for one in self._elements.values())
+        least = known + len(elements) - self.delivered - self._open
+        if least > self._capacity:
+            raise HistoryViolation(f"{self.name}: holds {least} elements, over its capacity {self._capacity}")

@@ -1,0 +1,65 @@
+"""A read-write lock, which guards a number that writers change and readers look at."""
+
+from __future__ import annotations
+
+from typing import Final, cast
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.lock import HELD, LockWorkload
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.read_write_lock.handle import WriteGrant
+from quorate.router.client.openers import Openers
+
+
+class ReadWriteLockWorkload(LockWorkload):
+    """Two of three callers read a number while they hold the lock, and it must not change meanwhile. The
+    others raise it by one. Some of them keep the lock for reading."""
+
+    NAME = "read_write_lock"
+
+    def __init__(self, name: str = "prices") -> None:
+        super().__init__(name)
+        self._asked = 0
+        self._writers: Final[dict[int, Held]] = {}
+        """By token, the grants for writing that were not downgraded."""
+
+    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+        lock = client.read_write_lock(self.name)
+        self._asked += 1
+        if self._asked % 3:
+            return await (lock.read().acquire() if wait else lock.read().try_acquire())
+        grant = await (lock.write().acquire() if wait else lock.write().try_acquire())
+        if grant is not None:
+            self._writers[grant.token] = grant
+        return grant
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        self._asked = 2  # The next one writes.
+        await super().finish(client, runtime)
+        holders = [holder async for holder in client.read_write_lock(self.name).holders()]
+        if holders:
+            raise HistoryViolation(f"{self.name}: {holders} hold the lock after all have released it")
+
+    def _check(self, grant: Held, others: list[Held]) -> None:
+        for other in others:
+            if grant.token in self._writers or other.token in self._writers:
+                raise HistoryViolation(
+                    f"{self.name}: {grant.token} is granted while {other.token} is {other.state}, and one of"
+                    " them writes"
+                )
+
+    async def _work(self, grant: Held, runtime: Runtime) -> None:
+        if grant.token in self._writers:
+            await super()._work(grant, runtime)
+            if runtime.random.randrange(2):
+                return
+            # From the call on, readers may get the lock.
+            del self._writers[grant.token]
+            if not await attempt(runtime, None, cast(WriteGrant, grant).downgrade):
+                return
+        self.guarded.read(grant.token)  # From now on it refuses former writers that do not know of their end.
+        before = self.guarded.number
+        await runtime.sleep_ms(runtime.random.choice((0, 5, 50, 400, 3000)))
+        if grant.state in HELD and self.guarded.number != before:
+            raise HistoryViolation(f"{self.name}: the number changes while {grant.token} reads it")

@@ -1,0 +1,136 @@
+"""Reads at every level. A client must never read state older than what it has already seen."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple, TypeVar
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
+from quorate.primitives.types.map.handle import Entry, Map
+from quorate.primitives.wire.position import Position
+from quorate.router.client.openers import Openers
+
+T = TypeVar("T")
+
+LIMITS_MS: Final = (None, None, 300, 3000)
+AGES_MS: Final = (50, 500, 3000)
+HANDED_MAX: Final = 50
+
+
+class Handed(NamedTuple):
+    """A position that a client handed over, and the revisions that it had seen by then, by key."""
+
+    position: Position
+    seen: dict[str, int]
+
+
+class ReadWorkload(Workload):
+    """Puts and reads of a few entries, at all levels. An answer must include
+
+    - at every level, all that earlier calls of its client returned;
+    - causal: all that the client which handed over the position had seen by then;
+    - stale: all puts that ended ``max_age`` before the query began; linearizable: before it began.
+    """
+
+    NAME = "reads"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "read", *, keys: int = 6, pinned: bool = False) -> None:
+        super().__init__(name)
+        self.reads = 0
+        """Answers that were checked."""
+        self._pinned = pinned
+        self._keys = [f"k{number}" for number in range(keys)]
+        self._seen: dict[Openers, dict[str, int]] = {}
+        self._put: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
+        """By key, the end and revision of each acknowledged put, in the order of their ends."""
+        self._handed: list[Handed] = []
+        self._values = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.map(self.name, pinned=self._pinned)
+        key = runtime.random.choice(self._keys)
+        kind = runtime.random.randrange(20)
+        if kind < 4:
+            await self._write(client, entries, runtime, key)
+        elif kind < 6:
+            await self._hand(client, entries, runtime)
+        elif kind < 8:
+            await self._read(client, entries, runtime, key, LINEARIZABLE, self._acknowledged(key, runtime, 0))
+        elif kind < 11:
+            age_ms = runtime.random.choice(AGES_MS)
+            floor = self._acknowledged(key, runtime, age_ms)
+            await self._read(client, entries, runtime, key, Stale(age_ms / 1000), floor)
+        elif kind < 15 and self._handed:
+            handed = runtime.random.choice(self._handed)
+            floor = handed.seen.get(key, 0)
+            await self._read(client, entries, runtime, key, Causal(handed.position), floor)
+        else:
+            await self._read(client, entries, runtime, key, SEQUENTIAL, 0)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.map(self.name, pinned=self._pinned)
+        for key in self._keys:
+            for level in (LINEARIZABLE, SEQUENTIAL, Stale(1.0)):
+                floor = self._acknowledged(key, runtime, 1000 if isinstance(level, Stale) else 0)
+                floor = 0 if level is SEQUENTIAL else floor
+                await self._read(client, entries, runtime, key, level, floor)
+
+    def died(self, client: Openers) -> None:
+        self._seen.pop(client, None)
+
+    def _acknowledged(self, key: str, runtime: Runtime, age_ms: int) -> int:
+        """The highest revision of a put of ``key`` that ended more than ``age_ms`` ago."""
+        until_ms = runtime.now_ms() - age_ms
+        return max((revision for ended_ms, revision in self._put[key] if ended_ms < until_ms), default=0)
+
+    async def _write(self, client: Openers, entries: Map, runtime: Runtime, key: str) -> None:
+        self._values += 1
+        value = self._values
+        revision = await _within(runtime, lambda: entries.put(key, value))
+        if revision is not None:
+            self._put[key] = [*self._put[key][-20:], (runtime.now_ms(), revision)]
+            self._learn(client, key, revision)
+
+    async def _hand(self, client: Openers, entries: Map, runtime: Runtime) -> None:
+        """Hands over the client's position, for causal reads by others."""
+        seen = dict(self._seen.get(client, {}))
+        position = await _within(runtime, entries.position)
+        if position is not None:
+            self._handed = [*self._handed[-HANDED_MAX:], Handed(position, seen)]
+
+    async def _read(
+        self, client: Openers, entries: Map, runtime: Runtime, key: str, level: ReadLevel, floor: int
+    ) -> None:
+        seen = self._seen.setdefault(client, {}).get(key, 0)
+        found: list[Entry | None] = []
+
+        async def ask() -> bool:
+            found.append(await entries.entry(key, read=level))
+            return True
+
+        if not await _within(runtime, ask):
+            return
+        revision = 0 if found[0] is None else found[0].revision
+        self.reads += 1
+        if revision < seen:
+            raise HistoryViolation(
+                f"{self.name}: {key} at {level} has revision {revision}; its client had seen {seen} before"
+            )
+        if revision < floor:
+            raise HistoryViolation(
+                f"{self.name}: {key} at {level} has revision {revision}, but must have at least {floor}"
+            )
+        self._learn(client, key, revision)
+
+    def _learn(self, client: Openers, key: str, revision: int) -> None:
+        seen = self._seen.setdefault(client, {})
+        seen[key] = max(seen.get(key, 0), revision)
+
+
+async def _within(runtime: Runtime, call: Callable[[], Awaitable[T]]) -> T | None:
+    """The result, or None if the call failed as calls may under faults."""
+    return await attempt(runtime, runtime.random.choice(LIMITS_MS), call)

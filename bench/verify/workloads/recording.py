@@ -1,0 +1,307 @@
+"""A client whose calls are recorded, in the format of ``quorate.bench.verify.checker.record``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Iterable
+from inspect import iscoroutinefunction
+from typing import Any, Final, cast
+
+from quorate.bench.verify.checker.kinds import BY_TYPE, OPERATIONS
+from quorate.bench.verify.checker.models.kv import spelled
+from quorate.bench.verify.checker.models.together import Outcome, revisions
+from quorate.bench.verify.checker.record import Recorder
+from quorate.bench.verify.checker.watches import WATCHED
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.handle import ClientPort, Handle, LeaseState, ReadLevel, Stale
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.kv.handle import TransactionResult
+from quorate.primitives.types.read_write_lock.handle import WriteGrant
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.primitives.wire.records import Read
+from quorate.router.client.openers import Openers
+
+_LEVELS: Final = {
+    Read.LINEARIZABLE: "linearizable", Read.SEQUENTIAL: "sequential", Read.STALE: "stale",
+    Read.CAUSAL: "sequential",
+}
+"""A causal read is at least a sequential one."""
+_SINGLE: Final = {"add_all": "add", "discard_all": "remove"}
+"""Methods of a set that take a list: with one element they are recorded as the operation on it."""
+_OTHER_NAMES: Final = {"stand": "campaign"}
+"""Methods that a history names otherwise."""
+
+Granted = Callable[[Held, str, str], None]
+"""Gets a grant, its kind and the name of its object."""
+
+
+def spoken(line: str) -> tuple[str, str] | None:
+    """A line of a history in words: the process, and what it asked or got; None for other lines."""
+    event = json.loads(line)
+    kind = event.get("type")
+    if kind == "invoke":
+        level = f" ({event['read']})" if event.get("read") else ""
+        arguments = ", ".join(json.dumps(argument) for argument in event["args"])
+        said = f"asks {event['kind']} {event['name']}: {event['op']}({arguments}){level}"
+    elif kind == "ok":
+        said = f"is answered {json.dumps(event.get('result'))}"
+    elif kind in ("fail", "info"):
+        said = f"{'fails' if kind == 'fail' else 'cannot know'}: {event.get('error')}"
+    else:
+        return None
+    return event["process"], said
+
+
+class RecordingClient(Openers):
+    """Opens handles like another client, through its ``port``, and records their calls.
+
+    ``names`` are the objects to record; each covers names that continue it with ``/``. Every change of a
+    recorded object must be recorded, so other clients must record theirs in the same history.
+
+    ``granted`` is called with each lock or leadership. It must call :meth:`Recorder.expire` before the lease
+    of the grant can be lost.
+    """
+
+    def __init__(
+        self, namespace: str, port: ClientPort, recorder: Recorder, client: str, names: Iterable[str],
+        granted: Granted = lambda grant, kind, name: None,
+    ) -> None:
+        super().__init__(namespace, port)
+        self._recorder: Final = recorder
+        self._client: Final = client
+        self._names: Final = frozenset(names)
+        self.granted: Final = granted
+        self._free: list[str] = []
+        """Names of processes that have no call open."""
+        self._made = 0
+        self._watches = 0
+
+    def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
+        handle = super().open(type_name, name, namespace=namespace, **options)
+        return self.recorded(handle, options.get("permits"))
+
+    def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
+        """The handle, or one in its place that records its calls. ``permits``: those that a semaphore is
+        created with. Primitives that lie together are one object, whose workload calls :meth:`record`."""
+        if handle.name.partition("/")[0] not in self._names or handle.together is not None:
+            return handle
+        return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
+
+    async def record(
+        self, kind: str, name: str, op: str, args: list[Any], call: Callable[[], Awaitable[Any]],
+        read: ReadLevel | None = None, **more: Any,
+    ) -> Any:
+        """Makes a call and records it."""
+        process = self._free.pop() if self._free else self._new()
+        if OPERATIONS[kind][op].is_query:
+            more |= {"session": self._client, "read": _LEVELS[read.level] if read is not None else None}
+            if isinstance(read, Stale):
+                more["bound_ms"] = round(read.max_age * 1000)
+        self._recorder.invoke(process, kind, name, op, args, **more)
+        try:
+            result = await call()
+        except GeneratorExit:
+            raise  # The caller's process has died: the call stays open.
+        except BaseException as error:
+            if _is_void(error):
+                self._recorder.fail(process, _described(error))
+                self._free.append(process)
+            else:
+                self._recorder.info(process, _described(error))
+                self._free.append(self._recorder.fresh(process))
+            raise
+        self._free.append(process)
+        if isinstance(result, Task):
+            self._recorder.ok(process, {"id": result.id, "token": result.token})
+            return _RecordedTask(self, result, name)
+        if isinstance(result, Held):
+            self._recorder.ok(process, result.token)
+            self.granted(result, kind, name)
+            return _RecordedGrant(self, result, kind, name)
+        if isinstance(result, TransactionResult):
+            self._recorder.ok(process, result, position=result.revision)
+            return result
+        if isinstance(result, Outcome):
+            self._recorder.ok(process, result, position=min(revisions(args[0], result.results), default=None))
+            return result
+        is_counted = op in ("add", "remove") and kind in ("set", "sorted_set")
+        self._recorder.ok(process, bool(result) if is_counted else result)
+        return result
+
+    def watched(self, kind: str, name: str, watch: Watch) -> _RecordedWatch:
+        """The watch, recording its events."""
+        self._watches += 1
+        return _RecordedWatch(self, kind, name, watch, f"{self._client}.w{self._watches}")
+
+    def _new(self) -> str:
+        self._made += 1
+        return f"{self._client}.{self._made - 1}"
+
+
+def _is_void(error: BaseException) -> bool:
+    """Whether the call certainly took no effect: it was refused."""
+    if isinstance(error, QuorateError):
+        return error.retry is not Retry.AMBIGUOUS
+    return isinstance(error, ValueError | TypeError | LookupError)
+
+
+def _described(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}"
+
+
+class _RecordedHandle:
+    """A handle that records its calls. Operations on all partitions are not atomic, and are not recorded."""
+
+    def __init__(self, client: RecordingClient, handle: Any, more: dict[str, Any]) -> None:
+        self._client = client
+        self._handle = handle
+        self._more = more
+        """Fields of each call."""
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._handle, name)
+        kind = BY_TYPE[self._handle.NAME]
+        if kind.name == "read_write_lock" and name in ("read", "write"):
+            return lambda: _RecordedSide(self._client, self._handle.name, name, method())
+        if name == "watch" and kind.name in WATCHED:
+            return self._watch
+        op = _SINGLE.get(name) or _OTHER_NAMES.get(name, name)
+        if op not in kind.operations or op in kind.whole | kind.plain or not iscoroutinefunction(method):
+            return method
+
+        def call(*args: Any, read: ReadLevel | None = None, **named: Any) -> Any:
+            made = method if read is None else lambda *args, **named: method(*args, read=read, **named)
+            shown = list(args[0]) if name in _SINGLE else [*args, *named.values()]
+            if name == "transact":
+                shown = spelled(*args, **named)
+            return self._client.record(
+                kind.name, self._handle.name, op, shown, lambda: made(*args, **named), read, **self._more
+            )
+
+        return call
+
+    def _watch(self, *args: Any, **options: Any) -> Any:
+        watch = self._handle.watch(*args, **options)
+        if args or {"key", "prefix", "initial"} & options.keys():
+            return watch  # Histories have no words for these.
+        return self._client.watched(BY_TYPE[self._handle.NAME].name, self._handle.name, watch)
+
+    def __aiter__(self) -> Any:
+        return self._handle.__aiter__()
+
+
+class _RecordedSide:
+    """One side of a read-write lock, which records what it acquires."""
+
+    def __init__(self, client: RecordingClient, name: str, op: str, side: Any) -> None:
+        self._client = client
+        self._name = name
+        self._op = op
+        self._side = side
+
+    async def acquire(self) -> Any:
+        return await self._client.record("read_write_lock", self._name, self._op, [], self._side.acquire)
+
+    async def try_acquire(self) -> Any:
+        op = f"try_{self._op}"
+        return await self._client.record("read_write_lock", self._name, op, [], self._side.try_acquire)
+
+
+class _RecordedWatch:
+    """A watch that records its events."""
+
+    def __init__(self, client: RecordingClient, kind: str, name: str, watch: Watch, label: str) -> None:
+        self._client = client
+        self._kind = kind
+        self._name = name
+        self._watch = watch
+        self._label = label
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._watch, name)
+
+    async def __aenter__(self) -> _RecordedWatch:
+        async def enter() -> None:
+            await self._watch.__aenter__()
+
+        await self._client.record("watch", self._name, "open", [self._kind], enter, watch=self._label)
+        return self
+
+    async def __aexit__(self, *error: Any) -> None:
+        await self._watch.__aexit__(*error)
+
+    def __aiter__(self) -> _RecordedWatch:
+        return self
+
+    async def __anext__(self) -> Any:
+        call = self._watch.__anext__
+        return await self._client.record("watch", self._name, "next", [], call, watch=self._label)
+
+
+class _Unsure(Exception):
+    """The call returned, but does not say whether it took effect."""
+
+
+class _RecordedGrant:
+    """A grant that records its release."""
+
+    def __init__(self, client: RecordingClient, grant: Held, kind: str, name: str) -> None:
+        self._client = client
+        self._grant = grant
+        self._kind = kind
+        self._name = name
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._grant, name)
+
+    async def release(self) -> bool:
+        """Releases the grant."""
+        op = "resign" if self._kind == "election" else "release"
+        return await self._end(op, self._grant.release)
+
+    async def downgrade(self) -> bool:
+        """Downgrades the grant of a read-write lock's writer."""
+        return await self._end("downgrade", cast(WriteGrant, self._grant).downgrade)
+
+    async def _end(self, op: str, call: Callable[[], Awaitable[bool]]) -> bool:
+        """Makes a call that gives the grant back, or a part of it.
+
+        False for a grant that was still held when this began has two explanations: the call took effect and
+        its answer was lost, or the lease was lost first. So its outcome is recorded as unknown.
+        """
+        was_held = self._grant.state in (LeaseState.CONNECTED, LeaseState.SUSPENDED)
+
+        async def end() -> bool:
+            done = await call()
+            if was_held and not done:
+                raise _Unsure("the lease was lost before the answer came")
+            return done
+
+        try:
+            done: bool = await self._client.record(self._kind, self._name, op, [self._grant.token], end)
+        except _Unsure:
+            return False
+        return done
+
+
+class _RecordedTask:
+    """A task that records how its worker finishes it."""
+
+    def __init__(self, client: RecordingClient, task: Task, name: str) -> None:
+        self._client = client
+        self._task = task
+        self._name = name
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._task, name)
+        if name not in OPERATIONS["work_queue"] or name in BY_TYPE["work_queue"].plain:
+            return method
+
+        def call(*args: Any, **named: Any) -> Any:
+            shown = [self._task.id, self._task.token]
+            return self._client.record(
+                "work_queue", self._name, name, shown, lambda: method(*args, **named)
+            )
+
+        return call

@@ -1,0 +1,122 @@
+"""Operations that the types' own workloads leave out, because they make long histories too hard to judge."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterable
+from functools import partial
+from random import Random
+from typing import Any, Final
+
+from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.workloads.histories import attempt
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives import registry
+from quorate.primitives.host.requests import OPERATIONS
+from quorate.router.client.openers import Openers
+
+TURNS: Final = 3
+"""How many scripts run on one object."""
+TTL_SECONDS: Final = 7 * 86_400
+"""Outlasts every run."""
+
+
+def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
+    """Types, each with calls as (method, argument, …). No other turn has the number ``n``."""
+    key, keys, few = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
+    whole: list[tuple[Any, ...]] = [("size",), ("clear",)]
+    of_map = [
+        *whole, ("put", key, few), ("get", key), ("contains", key), ("increment", key), ("get_many", keys),
+        ("compare_and_set", key, few, n), ("put_many", dict.fromkeys(keys, n)), ("add_once", key, few),
+        ("add_once", key, 0), ("set_ttl", key, TTL_SECONDS if few else None), ("ttl", key),
+    ]
+    of_set = [*whole, ("add", key), ("add", "c"), ("contains", key), ("retain_all", keys)]
+    return [
+        ("map", of_map),
+        ("sorted_map", of_map),
+        ("map", [*whole, ("put", key, n), ("put", "c", n), ("items",)]),
+        ("set", [*of_set, ("elements",)]),
+        ("sorted_set", of_set),
+        ("queue", [*whole, ("offer", n), ("offer", -n), ("peek",), ("elements",)]),
+        ("list", [
+            *whole, ("append", n), ("insert", 0, -n), ("set", 0, str(n)), ("get", 0), ("index", n),
+            ("slice",),
+        ]),
+        ("counter_map", [
+            *whole, ("set", key, few), ("add_many", dict.fromkeys(keys, few - 1)), ("get_many", keys),
+            ("remove_zeros",), ("total",), ("items",), ("most_common",),
+        ]),
+        ("multimap", [*whole, ("put", key, n), ("put", "a", few), ("count", key), ("keys",), ("items",)]),
+        ("tree", [*whole, ("create", f"/{key}", n), ("create", "/c", n), ("children", "/"), ("nodes",)]),
+        ("log", [
+            ("append", n), ("append", -n), ("trim", few), ("size",), ("save", key, few), ("saved", key),
+            ("forget", key), ("consumers",),
+        ]),
+        ("kv", [*whole, ("put", key, n), ("get", key)]),
+        ("id_generator", [("take", few + 1), ("last",)]),
+        ("value", [("set", n), ("set", -n), ("unset",), ("listed",)]),
+        ("sorted_map", [*whole, ("put", key, n), ("put", "c", n), ("listed",)]),
+        ("sorted_set", [*whole, ("add", key), ("add", "c"), ("listed",)]),
+    ]
+
+
+class SweepWorkload(Workload):
+    """Goes through the types. A few callers shuffle a script and run it on one new object.
+
+    The object is pinned and small, so calls on all its keys are atomic. Only the checker judges the results.
+    """
+
+    NAME = "sweep"
+    IS_RECORDED = True
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "sweep") -> None:
+        super().__init__(name)
+        self._turns = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        number = self._turns // TURNS
+        self._turns += 1
+        scripts = _scripts(runtime.random, self._turns)
+        type_name, script = scripts[number % len(scripts)]
+        is_partitioned = OPERATIONS[registry.handle(type_name).TYPE].partitioned
+        options: dict[str, Any] = {"pinned": True} if is_partitioned else {}
+        # A recording client's own handles leave out most of these calls.
+        handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
+        for op, *args in runtime.random.sample(script, len(script)):
+            method = partial(_listed, handle) if op == "listed" else getattr(handle, op)
+            call = partial(result_of, method, args)
+            shown = "get" if (type_name, op) == ("value", "listed") else op
+            if isinstance(client, RecordingClient):
+                call = partial(client.record, BY_TYPE[type_name].name, handle.name, shown, args, call)
+            try:
+                await attempt(runtime, runtime.random.choice(LIMITS_MS), call)
+            except (IndexError, ValueError):
+                if type_name != "list":  # A list may lack the element; the history has the call as failed.
+                    raise
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """The scripts have read their objects already."""
+
+
+async def _listed(handle: Any) -> Any:
+    """What a new watch lists first: a value, the items of a map, or the elements of a set."""
+    found = []
+    async with handle.watch(initial=True, progress=True) as events:
+        while (event := await anext(events)).kind != "progress":
+            if event.kind == "listed":
+                found.append(event)
+    if handle.NAME == "value":
+        return found[0].value if found else None
+    return [[one.key, one.value] if handle.NAME == "sorted_map" else one.key for one in found]
+
+
+async def result_of(method: Any, args: list[Any]) -> Any:
+    """Calls a method, and returns its result as histories have it."""
+    made = method(*args)
+    if isinstance(made, AsyncIterable):
+        return [item async for item in made]
+    result = await made
+    return "never" if result == math.inf else result

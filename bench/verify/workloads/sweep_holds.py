@@ -1,0 +1,261 @@
+"""A sweep of the operations that wait, hold something, or need the result of an earlier call."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from quorate.bench.verify.workloads.histories import attempt
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.sweep import TTL_SECONDS, result_of
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.types.barrier.handle import BrokenBarrier
+from quorate.primitives.types.election.handle import Deposed
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.router.client.openers import Openers
+
+TURNS: Final = 2
+"""How many scripts run on one object."""
+LIMITS_MS: Final = (200, 2000, 2000, 5000, 5000)
+"""Each call has a limit, because the partner that it waits for may have given up."""
+
+Script = Callable[["_Turn", Any], Awaitable[None]]
+
+
+class _Unknown(Exception):
+    """The outcome of a call is unknown. Its script ends, which keeps the history easy to judge."""
+
+
+class _Turn:
+    """Runs one script, records its calls, and releases what it leaves."""
+
+    def __init__(self, client: Openers, runtime: Runtime, kind: str, name: str, label: str) -> None:
+        self._client: Final = client
+        self._kind: Final = kind
+        self._name: Final = name
+        self._held: Final[list[Held]] = []
+        self.runtime: Final = runtime
+        self.random: Final = runtime.random
+        self.label: Final = label
+        """No other turn has it."""
+
+    async def run(self, script: Script, handle: Any) -> None:
+        with suppress(_Unknown):
+            await script(self, handle)
+        for held in self._held:
+            if held.state != RELEASED:
+                with suppress(_Unknown):
+                    await self.release(held)
+
+    async def together(self, handle: Any, *scripts: Script) -> None:
+        turn = partial(_Turn, self._client, self.runtime, self._kind, self._name)
+        await self.runtime.together([
+            partial(turn(f"{self.label}.{at}").run, script, handle) for at, script in enumerate(scripts)
+        ])
+
+    async def release(self, held: Held) -> None:
+        op = "resign" if self._kind == "election" else "release"
+        await self.record(op, _named(held), held.release, held)
+
+    async def call(self, target: Any, op: str, *args: Any, **named: Any) -> Any:
+        """Calls a method of a handle or a grant."""
+        under = [target] if isinstance(target, Held) else []
+        shown = [*(_named(target) if under else ()), *args, *named.values()]
+        method = partial(getattr(target, op), **named)
+        return await self.record(op, shown, partial(result_of, method, list(args)), *under)
+
+    async def record(self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *under: Held) -> Any:
+        """Makes a call that depends on the grants ``under``. A call that fails counts as unknown, because
+        others may have seen it wait."""
+        results: list[Any] = []
+
+        async def make() -> None:
+            try:
+                results.append(await call())
+            except (BrokenBarrier, Deposed):
+                results.append(None)
+
+        async def judged() -> Any:
+            await attempt(self.runtime, self.random.choice(LIMITS_MS), make)
+            if not results or any(map(_has_lost_lease, under)):
+                raise _Unknown("the call failed, timed out or lost its lease")
+            (result,) = results
+            if isinstance(result, Task):
+                return {"id": result.id, "token": result.token, "value": result.value}
+            return result.token if isinstance(result, Held) else result
+
+        if isinstance(self._client, RecordingClient):
+            await self._client.record(self._kind, self._name, op, args, judged)
+        else:
+            await judged()
+        if isinstance(results[0], Held):
+            self._held.append(results[0])
+            if isinstance(self._client, RecordingClient):
+                self._client.granted(results[0], self._kind, self._name)
+        return results[0]
+
+
+def _named(held: Held) -> list[int]:
+    return [held.id, held.token] if isinstance(held, Task) else [held.token]
+
+
+def _has_lost_lease(held: Held) -> bool:
+    return held._lease.state == LeaseState.LOST  # Its own state hides that after a release.
+
+
+async def _lock(turn: _Turn, lock: Any) -> None:
+    async def hold(turn: _Turn, lock: Any) -> None:
+        for op in ("holder", "acquire", "waiting", "holder"):
+            await turn.call(lock, op)
+
+    await turn.together(lock, hold, hold)
+
+
+async def _key_lock(turn: _Turn, entries: Any) -> None:
+    await _lock(turn, entries.lock("key"))
+
+
+async def _semaphore(turn: _Turn, semaphore: Any) -> None:
+    await turn.call(semaphore, "resize", 3)
+    await turn.call(semaphore, "try_acquire", turn.random.randint(1, 2))
+    await turn.call(semaphore, "holders")
+
+
+async def _read_write_lock(turn: _Turn, lock: Any) -> None:
+    side = turn.random.choice(("read", "write"))
+    await turn.record(f"try_{side}", [], getattr(lock, side)().try_acquire)
+    await turn.call(lock, "holders")
+
+
+async def _election(turn: _Turn, election: Any) -> None:
+    async def arrange(turn: _Turn, election: Any) -> None:
+        await turn.runtime.sleep_ms(20)
+        for op in turn.random.sample(("anoint", "promote", "demote", "evict"), 3):
+            found = await turn.call(election, "leadership")
+            if found.leader is not None:
+                await turn.call(election, op, turn.random.choice((found.leader, *found.candidates)))
+        await turn.call(election, "leadership")
+
+    await turn.together(election, _campaign, _campaign, arrange)
+
+
+async def _campaign(turn: _Turn, election: Any) -> None:
+    term = await turn.record("campaign", [turn.label], partial(election.stand, turn.label))
+
+    async def attend() -> bool:
+        async with term:
+            await turn.runtime.sleep_ms(60)
+            await turn.release(term)
+        return True
+
+    if term is not None and turn.runtime.has_blocks:
+        await turn.record("attend", [term.token], attend, term)
+    else:
+        await turn.runtime.sleep_ms(60)
+
+
+async def _barrier(turn: _Turn, barrier: Any) -> None:
+    async def party(turn: _Turn, barrier: Any) -> None:
+        await turn.runtime.sleep_ms(turn.random.randrange(30))
+        await turn.call(barrier, "wait")
+        await turn.runtime.sleep_ms(turn.random.randrange(30))
+        round = await turn.call(barrier, "enter")
+        await turn.runtime.sleep_ms(turn.random.randrange(30))
+        await turn.call(round, turn.random.choice(("leave", "release")))
+
+    await turn.together(barrier, party, party)
+
+
+async def _group(turn: _Turn, group: Any, *, to_any: bool) -> None:
+    id = turn.random.choice("abc")
+    await turn.call(group, "forget", turn.random.choice("abc"))
+    member = await turn.call(group, "try_join", id, 0, grace=turn.random.choice((None, TTL_SECONDS)))
+
+    async def send(turn: _Turn, group: Any) -> None:
+        await turn.call(group, *(["send_any"] if to_any else ["send", id]), turn.label)
+
+    async def answer(turn: _Turn, group: Any) -> None:
+        await turn.call(member, "acknowledge", await turn.call(member, "receive"), turn.label)
+
+    if member is not None:
+        await turn.call(member, "update", turn.label)
+        await turn.together(group, send, answer)
+    await turn.call(group, "member", id)
+    await turn.call(group, "members")
+
+
+async def _work_queue(turn: _Turn, queue: Any) -> None:
+    random, call = turn.random, partial(turn.call, queue)
+    for delay in (0, random.choice((0, TTL_SECONDS - 1))):
+        values = [f"{turn.label}a", f"{turn.label}b"]
+        ids = await call("submit_many", values, priority=random.randrange(2), delay=delay, ttl=TTL_SECONDS)
+    await call("set_limits", running=random.choice((None, None, 2)))
+    tasks = [task for _ in range(3) if (task := await call("try_take"))]
+
+    async def complete() -> None:
+        live = [task for task in tasks if not _has_lost_lease(task)]
+        await turn.record("complete_many", [[*map(_named, live)]], partial(queue.complete_many, live), *live)
+
+    steps: list[Callable[[], Awaitable[Any]]] = [
+        *(partial(call, op) for op in ("limits", "stats", "tasks", "dead_letters")),
+        *(partial(call, op, random.randint(1, ids[-1])) for op in ("get", "retry", "remove")),
+        *(partial(turn.call, task, "extend", TTL_SECONDS) for task in tasks[-1:]),
+        partial(call, "clear", waiting_only=random.random() < 0.5), complete,
+    ]
+    if tasks:
+        await turn.call(tasks.pop(0), "fail", random.choice((None, 0, TTL_SECONDS - 1)))
+    for step in random.sample(steps, len(steps)):
+        await step()
+    await call("tasks")
+
+
+async def _append(turn: _Turn, entries: Any) -> None:
+    value = [turn.label] if entries.NAME == "sorted_map" else []
+    for _ in range(2):
+        key = await turn.call(entries, "append", "job-", *value)
+        await turn.call(entries, "get" if value else "contains", key)
+
+
+_SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
+    ("work_queue", {}, _work_queue),
+    ("election", {}, _election),
+    ("group", {}, partial(_group, to_any=False)),
+    ("barrier", {}, _barrier),
+    ("lock", {"delay": 0.1}, _lock),
+    ("map", {}, _key_lock),
+    ("group", {}, partial(_group, to_any=True)),
+    ("sorted_map", {}, _key_lock),
+    ("semaphore", {}, _semaphore),
+    ("read_write_lock", {}, _read_write_lock),
+    ("sorted_map", {"partitions": 2}, _append),
+    ("sorted_set", {"partitions": 2}, _append),
+]
+"""Types, each with the options of its handle and a script."""
+
+
+class SweepHoldsWorkload(Workload):
+    """Goes through the scripts. Two callers run each on one new object. Only the checker judges them."""
+
+    NAME = "sweep_holds"
+    IS_RECORDED = True
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "sweep_holds") -> None:
+        super().__init__(name)
+        self._turns = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        number = self._turns // TURNS
+        self._turns += 1
+        type_name, options, script = _SCRIPTS[number % len(_SCRIPTS)]
+        handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
+        kind = "lock" if script is _key_lock else type_name
+        await _Turn(client, runtime, kind, handle.name, str(self._turns)).run(script, handle)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """The scripts have read their objects already."""

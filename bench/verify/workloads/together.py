@@ -1,0 +1,63 @@
+"""Concurrent calls of one caller: their commands are batched, and take effect in the order of the calls."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import pairwise
+from typing import Final
+
+from quorate.bench.verify.workloads.counter import CounterWorkload
+from quorate.bench.verify.workloads.histories import HistoryViolation, Operation, complete, place
+from quorate.bench.verify.workloads.map import RegisterWorkload
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import LIMITS_MS
+from quorate.router.client.openers import Openers
+
+AT_ONCE: Final = (2, 3, 5, 12, 80)
+"""How many calls are made at once; 80 are more than one batch holds."""
+
+
+class TogetherWorkload(RegisterWorkload):
+    """Concurrent puts into a map of one partition, and concurrent increments of a counter, each with its own
+    time limit. Puts of one caller must have revisions in the order of the calls."""
+
+    NAME = "together"
+    IS_RECORDED = False
+
+    def __init__(self, name: str = "together") -> None:
+        super().__init__(name, keys=5, pinned=True)
+        self._counter = CounterWorkload(name + "/count")
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        count = runtime.random.choice(AT_ONCE)
+        kind = runtime.random.randrange(5)
+        if kind < 2:
+            await runtime.together([partial(self._counter.call, client, runtime)] * count)
+        elif kind < 4:
+            await self._put_many(client, runtime, count)
+        else:
+            await runtime.together([partial(super().call, client, runtime)] * min(count, 5))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        await super().finish(client, runtime)
+        await self._counter.finish(client, runtime)
+
+    async def _put_many(self, client: Openers, runtime: Runtime, count: int) -> None:
+        registers = self._open(client)
+        puts: list[Operation] = []
+
+        async def put(key: str, limit_ms: int | None) -> None:
+            value, operation = self._begin_write(runtime, key, "put")
+            puts.append(operation)
+            await complete(
+                operation, runtime, lambda: registers.put(key, value), lambda found: found, limit_ms
+            )
+
+        random = runtime.random
+        await runtime.together(
+            [partial(put, random.choice(self._keys), random.choice(LIMITS_MS)) for _ in range(count)]
+        )
+        returned = [operation for operation in puts if operation.ended_ms is not None]
+        for one, after in pairwise(returned):
+            if place(one) >= place(after):
+                raise HistoryViolation(f"{after} was called after {one}, but took effect before it")

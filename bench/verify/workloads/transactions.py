@@ -1,0 +1,226 @@
+"""Transactions over primitives of several types, with single calls and watches beside them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import groupby, pairwise
+from random import Random
+from typing import Any, Final
+
+from quorate.bench.verify.checker.models.together import Outcome, is_query, revisions
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.workloads.runtime import Runtime
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.handles.steps import NotApplied, step
+from quorate.primitives.wire.transaction_records import CALLS_MAX
+from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
+
+Spelled = list[Any]
+"""A step as a history has it: kind, name, operation and arguments."""
+
+STOCK: Final = ("counter", "stock")
+STATE: Final = ("register", "state")
+ORDERS: Final = ("map", "orders")
+TAGS: Final = ("set", "tags")
+JOBS: Final = ("queue", "jobs")
+MAIL: Final = ("queue", "mail")
+"""Callers wait at this queue. They get an element before the next step runs, so steps only offer to it."""
+AUDIT: Final = ("log", "audit")
+KEYS: Final = ("a", "b", "c")
+LIMITS_MS: Final = (None, None, None, None, None, 5, 20, 200, 2000)
+"""Time limits of transactions. The short ones cancel some while they are on their way."""
+WAIT_MS: Final = 1000
+"""How long a caller waits for mail, or watches."""
+WAITING_MAX: Final = 2
+_PUTS: Final = ("put", "put_if_absent", "compare_and_set")
+
+
+class TransactionWorkload(Workload):
+    """Transactions of random steps on a counter, a value, a map, a set, two queues and a log. The checker
+    judges their results, and the workload judges the events of the map.
+
+    Each transaction that writes appends to the log, and the log is read at the end. So the checker knows
+    which transactions of unknown outcome took effect.
+    """
+
+    NAME = "transactions"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "transactions") -> None:
+        super().__init__(name)
+        self.counts: Final[Counter[str]] = Counter()
+        """How often each thing happened that the workload is there for."""
+        self._values = 0
+        self._waiting = 0
+        self._seen: Final[dict[tuple[str, ...], Any]] = {}
+        """The last known values, which let conditions hold often."""
+        self._puts: Final[dict[int, list[str]]] = {}
+        """By revision, the values that an acknowledged call put into the map, in the order of its steps."""
+        self._void: Final[set[str]] = set()
+        """The values that failed transactions would have put."""
+        self._watched: Final[list[list[tuple[int, str]]]] = []
+        """For each watch, the revisions and values of its events."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        random = runtime.random
+        draw = random.randrange(20)
+        limit_ms = None
+        if draw < 2 and self._waiting < WAITING_MAX:
+            await self._wait(client, runtime, for_mail=draw == 0)
+            return
+        if draw < 12:
+            op, steps, limit_ms = "transact", self._transaction(random), random.choice(LIMITS_MS)
+        elif draw < 15:
+            op, steps = "read", random.sample(_reads(), random.randint(2, 8))
+        elif draw < 17:
+            op, steps = "read", [random.choice(_reads())]
+        else:
+            op, steps = "call", [self._change(random)]
+        await attempt(runtime, limit_ms, lambda: self._make(client, op, steps))
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        size = (await self._make(client, "read", [[*AUDIT, "size"], *_reads()])).results[0]
+        gets = [[*AUDIT, "get", at] for at in range(size)]
+        for at in range(0, size, CALLS_MAX):
+            await self._make(client, "read", gets[at : at + CALLS_MAX])
+        for queue in (JOBS, MAIL):
+            while (await self._make(client, "call", [[*queue, "poll"]])).results[0] is not None:
+                pass
+        await self._make(client, "read", [[*AUDIT, "size"]])  # Tells the checker that no more took effect.
+        for events in self._watched:
+            self._judge(events)
+
+    # --- Steps ----------------------------------------------------------------------------------------
+
+    def _fresh(self) -> str:
+        self._values += 1
+        return f"v{self._values}"
+
+    def _transaction(self, random: Random) -> list[Spelled]:
+        steps: list[Spelled] = []
+        for _ in range(random.randint(1, 4)):
+            draw, key = random.randrange(12), random.choice(KEYS)
+            if draw < 2:
+                steps.append(random.choice(_reads()))
+            elif draw == 2:  # The condition holds only if the step sees the one before it.
+                first = self._fresh()
+                steps += [*ORDERS, "put", key, first], [*ORDERS, "compare_and_set", key, first, self._fresh()]
+            elif draw == 3:  # An error if the entry is a text.
+                steps.append([*ORDERS, "increment", key])
+            elif draw == 4:
+                steps.append([*MAIL, "offer", self._fresh()])
+            else:
+                steps.append(self._change(random))
+        steps.insert(random.randint(0, len(steps)), [*AUDIT, "append", self._fresh()])
+        return steps
+
+    def _change(self, random: Random) -> Spelled:
+        key, new, seen = random.choice(KEYS), self._fresh(), self._seen
+        had = seen.get(STOCK, 0)
+        changes: list[Spelled] = [
+            [*STOCK, "add", random.randint(1, 9)], [*STOCK, "compare_and_set", had, had - 1],
+            [*STATE, "set", new], [*STATE, "compare_and_set", seen.get(STATE, "none"), new],
+            [*ORDERS, "put", key, new], [*ORDERS, "put_if_absent", key, new], [*ORDERS, "remove", key],
+            [*ORDERS, "compare_and_set", key, seen.get((*ORDERS, key), "none"), new],
+            [*TAGS, "add", key], [*TAGS, "remove", key],
+            [*JOBS, "offer", new], [*JOBS, "poll"], [*JOBS, "poll"],
+        ]
+        return random.choice(changes)
+
+    # --- Calls ----------------------------------------------------------------------------------------
+
+    async def _make(self, client: Openers, op: str, steps: list[Spelled]) -> Outcome:
+        """Makes a call, and records it if the client records."""
+
+        async def make() -> Outcome:
+            return await _send(Together(client, self.name), steps, alone=op != "transact" and len(steps) == 1)
+
+        outcome: Outcome = await (
+            client.record("together", self.name, op, [steps], make)
+            if isinstance(client, RecordingClient) else make()
+        )
+        self._note(op, steps, outcome)
+        return outcome
+
+    def _note(self, op: str, steps: list[Spelled], outcome: Outcome) -> None:
+        puts = [one[-1] for one in steps if one[1] == ORDERS[1] and one[2] in _PUTS]
+        if outcome.failed is not None:
+            self._void.update(puts)
+            has_changed = not all(map(is_query, steps[: outcome.failed]))
+            self.counts["failed after a change" if has_changed else "failed at once"] += 1
+            return
+        self.counts[op if len(steps) > 1 else "single"] += 1
+        for revision in revisions(steps, outcome.results)[:1]:
+            self._puts[revision] = puts
+        for (kind, name, called, *args), result in zip(steps, outcome.results, strict=True):
+            place = (kind, name, args[0]) if kind == ORDERS[0] else (kind, name)
+            if called in ("get", "add") and result is not None:
+                self._seen[place] = result
+            elif called in ("set", *_PUTS) and result is not False:
+                self._seen[place] = args[-1]
+
+    async def _wait(self, client: Openers, runtime: Runtime, *, for_mail: bool) -> None:
+        self._waiting += 1
+        try:
+            if not for_mail:
+                await attempt(runtime, WAIT_MS, lambda: self._watch(client, runtime.random))
+            elif await attempt(runtime, WAIT_MS, lambda: self._make(client, "call", [[*MAIL, "take"]])):
+                self.counts["taken"] += 1
+        finally:
+            self._waiting -= 1
+
+    async def _watch(self, client: Openers, random: Random) -> None:
+        """Watches the map until it is cancelled. It often resumes, also between the events of a revision."""
+        events: list[tuple[int, str]] = []
+        self._watched.append(events)
+        orders, position = Together(client, self.name).map(ORDERS[1]), None
+        while True:
+            async with orders.watch(position=position) as watch:
+                async for event in watch:
+                    if event.kind == "put" and isinstance(event.value, str):
+                        events.append((event.revision, event.value))
+                        self.counts["events"] += 1
+                    if not random.randrange(5):
+                        break
+                position = watch.position
+
+    def _judge(self, events: list[tuple[int, str]]) -> None:
+        """Checks that a watch got the puts of each call in order and with one revision, and no others."""
+        for revision, value in events:
+            if value in self._void:
+                raise HistoryViolation(f"{self.name}: a watch got {value} at {revision}, which was never put")
+        if len({value for _, value in events}) < len(events) or any(a[0] > b[0] for a, b in pairwise(events)):
+            raise HistoryViolation(f"{self.name}: a watch got events twice or out of order: {events}")
+        got = {at: [value for _, value in same] for at, same in groupby(events, lambda event: event[0])}
+        for revision, puts in self._puts.items() if events else ():
+            found = got.get(revision, [])
+            # The watch may have ended between two events of its last revision.
+            wanted = puts[: len(found)] if revision == events[-1][0] else puts
+            if events[0][0] <= revision <= events[-1][0] and found != wanted:
+                raise HistoryViolation(f"{self.name}: {puts} were put at {revision}, but a watch got {found}")
+
+
+def _reads() -> list[Spelled]:
+    return [
+        [*STOCK, "get"], [*STATE, "get"], [*JOBS, "peek"], [*JOBS, "size"], [*AUDIT, "size"],
+        *([*ORDERS, "get", key] for key in KEYS), *([*TAGS, "contains", key] for key in KEYS),
+    ]
+
+
+async def _send(shop: Together, steps: list[Spelled], *, alone: bool) -> Outcome:
+    """Makes a transaction, or the call of its only step."""
+    names = dict.fromkeys((kind, name) for kind, name, *_ in steps)
+    handles = {name: shop.open("value" if kind == STATE[0] else kind, name) for kind, name in names}
+    calls = [step(getattr(handles[name], op), *args) for _, name, op, *args in steps]
+    if alone:
+        return Outcome([await calls[0].method(*calls[0].arguments)])
+    try:
+        results = await shop.transact(*calls)
+    except NotApplied as error:
+        return Outcome([], error.index)
+    for result in results:
+        if isinstance(result, Exception):
+            raise HistoryViolation(f"a step of {steps} took effect, and returned {result!r}")
+    return Outcome(results)

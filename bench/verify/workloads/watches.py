@@ -1,0 +1,192 @@
+"""Watches, which must deliver every change once, in order, and the same to all watchers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.primitives.errors import QuorateError, Retry, WatchOverflow
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.position import Position
+from quorate.router.client.openers import Openers
+
+WATCHERS_MAX: Final = 4
+LIMITS_MS: Final = (100, 1000, 4000)
+BUFFERS: Final = (64 * 1024, 4 << 20)
+Place = tuple[int, int]
+"""Partition and revision. Each command of this workload makes one event."""
+
+
+class Watcher:
+    """A watch that is resumed again and again, by different clients."""
+
+    def __init__(self, number: int) -> None:
+        self.number: Final = number
+        self.client: Openers | None = None
+        """The client that runs it at present."""
+        self.start: Position | None = None
+        """Where it began; None: before the first event, or it has not begun."""
+        self.position: Position | None = None
+        self.received: dict[Place, Event] = {}
+        self.last: dict[int, int] = {}
+
+    def take(self, event: Event) -> None:
+        """Notes an event. Raises HistoryViolation if it is a duplicate or out of order."""
+        if event.kind == "progress":
+            return
+        if event.revision <= self.last.get(event.partition, -1):
+            raise HistoryViolation(
+                f"watcher {self.number} got {event} after revision {self.last[event.partition]}"
+            )
+        self.last[event.partition] = event.revision
+        self.received[event.partition, event.revision] = event
+
+    def covers(self, place: Place) -> bool:
+        """Whether the place is between the watcher's beginning and its position."""
+        partition, revision = place
+        if self.position is None or self.position.revision(partition) < revision:
+            return False
+        return self.start is None or self.start.revision(partition) < revision
+
+
+class WatchWorkload(Workload):
+    """Puts and removals by all callers, and a few watchers that move from client to client."""
+
+    NAME = "watch"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "watched", *, keys: int = 8, pinned: bool = False) -> None:
+        super().__init__(name)
+        self.events = 0
+        """Events delivered to watchers."""
+        self._pinned = pinned
+        self._keys = [f"k{number}" for number in range(keys)]
+        self._watchers: list[Watcher] = []
+        self._put: dict[int, tuple[str, int]] = {}
+        """By value: key and revision of acknowledged puts."""
+        self._values = 0
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.map(self.name, pinned=self._pinned)
+        if runtime.random.randrange(10):
+            await self._write(entries, runtime)
+            return
+        watcher = self._free(runtime)
+        if watcher is not None:
+            watcher.client = client
+            limit_ms = runtime.random.choice(LIMITS_MS)
+            try:
+                await runtime.within(limit_ms, lambda: self._watch(watcher, entries, runtime, None))
+            except TimeLimit:
+                pass
+            finally:
+                watcher.client = None
+
+    def _free(self, runtime: Runtime) -> Watcher | None:
+        free = [watcher for watcher in self._watchers if watcher.client is None]
+        if len(self._watchers) < WATCHERS_MAX:
+            self._watchers.append(Watcher(len(self._watchers)))
+            return self._watchers[-1]
+        return runtime.random.choice(free) if free else None
+
+    def died(self, client: Openers) -> None:
+        for watcher in self._watchers:
+            if watcher.client is client:
+                watcher.client = None
+
+    async def _write(self, entries: Map, runtime: Runtime) -> None:
+        key = runtime.random.choice(self._keys)
+        self._values += 1
+        value = self._values
+        try:
+            if runtime.random.randrange(4):
+                revision = await runtime.within(
+                    runtime.random.choice((200, 5000, 60_000)), lambda: entries.put(key, value)
+                )
+                self._put[value] = key, revision
+            else:
+                await runtime.within(5000, lambda: entries.remove(key))
+        except TimeLimit:
+            pass
+        except QuorateError as error:
+            if error.retry is Retry.NEVER:
+                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+
+    async def _watch(
+        self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None
+    ) -> None:
+        """Runs the watcher until its position covers ``until``; None: for ever."""
+        while True:
+            buffer_bytes = runtime.random.choice(BUFFERS)
+            watch = entries.watch(position=watcher.position, progress=True, buffer_bytes=buffer_bytes)
+            try:
+                async with watch as events:
+                    if watcher.position is None:
+                        # It stays None while the map does not exist.
+                        watcher.start = watcher.position = events.position
+                    await self._take(watcher, events, until)
+            except QuorateError as error:
+                # A watch ends when its buffer is full or no node is in reach. It is resumed.
+                if error.retry is Retry.NEVER and not isinstance(error, WatchOverflow):
+                    raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+                continue
+            return
+
+    async def _take(self, watcher: Watcher, events: Watch, until: Position | None) -> None:
+        while until is None or watcher.position is None or not watcher.position.covers(until):
+            event = await events.__anext__()
+            watcher.take(event)
+            self.events += 1
+            watcher.position = events.position
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        entries = client.map(self.name, pinned=self._pinned)
+        await entries.put("end", 0)
+        there = {key: value async for key, value in entries.items()}
+        until = await entries.position()
+        for watcher in self._watchers:
+            await self._watch(watcher, entries, runtime, until)
+        self._judge()
+        mirror: dict[object, object] = {}
+        async with entries.watch(initial=True, progress=True) as events:
+            async for event in events:
+                if event.kind == "progress":
+                    break
+                mirror[event.key] = event.value
+        if mirror != there:
+            raise HistoryViolation(f"{self.name}: the watch listed {mirror}, the map holds {there}")
+
+    def _judge(self) -> None:
+        everything: dict[Place, Event] = {}
+        for watcher in self._watchers:
+            for place, event in watcher.received.items():
+                if everything.setdefault(place, event) != event:
+                    raise HistoryViolation(f"{self.name}: watchers got both {event} and {everything[place]}")
+        for watcher in self._watchers:
+            for place, event in everything.items():
+                if watcher.covers(place) and place not in watcher.received:
+                    raise HistoryViolation(f"{self.name}: watcher {watcher.number} missed {event}")
+        values = {event.value: event for event in everything.values() if event.kind == "put"}
+        for value, (key, revision) in self._put.items():
+            seen = values.get(value)
+            if seen is not None and (seen.key, seen.revision) != (key, revision):
+                raise HistoryViolation(f"{self.name}: {key} was put at {revision}, but watchers got {seen}")
+        self._judge_acknowledged(everything)
+
+    def _judge_acknowledged(self, everything: dict[Place, Event]) -> None:
+        """Each acknowledged put was delivered to the watchers that covered its revision."""
+        partitions = {event.key: event.partition for event in everything.values()}
+        delivered = {(event.key, event.revision) for event in everything.values()}
+        for key, revision in self._put.values():
+            partition = partitions.get(key)
+            if partition is None or (key, revision) in delivered:
+                continue
+            for watcher in self._watchers:
+                if watcher.covers((partition, revision)):
+                    raise HistoryViolation(
+                        f"{self.name}: watcher {watcher.number} missed the put of {key} at {revision}"
+                    )

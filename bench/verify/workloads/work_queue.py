@@ -1,0 +1,193 @@
+"""A work queue, whose tasks must all be done, and given to one worker at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.router.client.openers import Openers
+
+HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)
+DRAIN_LIMIT_MS: Final = 90_000
+"""How long the last worker waits for tasks: those of dead workers return when their sessions end."""
+
+
+class _Known:
+    """What is known of a submitted task."""
+
+    __slots__ = ("done", "holder", "token")
+
+    def __init__(self) -> None:
+        self.token = 0
+        self.holder: tuple[Openers, Task] | None = None
+        """The worker that has it, unless it has begun to finish it or has a time limit."""
+        self.done = False
+
+
+class WorkQueueWorkload(Workload):
+    """Tasks that are submitted, taken, and completed, failed, released or forgotten.
+
+    No task is given to a worker while another one certainly has it. A completed task is never given again,
+    and at the end every other one is there. A call of unknown outcome may have completed its task.
+    """
+
+    NAME = "work_queue"
+    IS_RECORDED = True
+
+    def __init__(self, name: str = "work") -> None:
+        super().__init__(name)
+        self.completed = 0
+        self._tasks: dict[int, _Known] = {}
+        """By id, also tasks whose submission was not acknowledged, once they are taken."""
+        self._unsure: set[int] = set()
+        """Tasks that a call of unknown outcome may have completed."""
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        if runtime.random.random() < 0.4:
+            await self._submit(client, runtime)
+        else:
+            await self._work(client, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        end_ms = runtime.now_ms() + DRAIN_LIMIT_MS
+        queue = client.work_queue(self.name)
+        while left := [id for id, known in self._tasks.items() if not known.done and id not in self._unsure]:
+            try:
+                task = await runtime.within(max(1, end_ms - runtime.now_ms()), queue.take)
+            except TimeLimit:
+                raise HistoryViolation(f"{self.name}: the tasks {left} are lost") from None
+            self._given(client, task)
+            known = self._tasks[task.id]
+            known.holder = None
+            if not await task.complete():
+                raise HistoryViolation(f"{self.name}: the only worker could not complete task {task.id}")
+            known.done = True
+
+    def died(self, client: Openers) -> None:
+        for known in self._tasks.values():
+            if known.holder is not None and known.holder[0] is client:
+                known.holder = None
+
+    async def _submit(self, client: Openers, runtime: Runtime) -> None:
+        priority, delay = runtime.random.choice((0, 0, 0, -3, 5)), runtime.random.choice((0, 0, 0, 0.3, 2.0))
+        queue = client.work_queue(self.name)
+        id = await attempt(
+            runtime, runtime.random.choice(LIMITS_MS),
+            lambda: queue.submit(runtime.now_ms(), priority=priority, delay=delay),
+        )
+        if id is not None:
+            self._tasks.setdefault(id, _Known())
+
+    async def _work(self, client: Openers, runtime: Runtime) -> None:
+        queue = client.work_queue(self.name)
+        limit = runtime.random.choice((None, None, 0.5, 3.0))
+        task = await attempt(
+            runtime, runtime.random.choice((5, 300, 2000, 10_000)), lambda: queue.take(limit=limit)
+        )
+        if task is None:
+            return
+        self._given(client, task, is_limited=limit is not None)
+        await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 50, 400, 3000)))
+        if limit is None or runtime.random.randrange(4):  # Others are forgotten until their time limit.
+            await self._end(task, runtime)
+
+    async def _end(self, task: Task, runtime: Runtime) -> None:
+        """Finishes a task in one of the ways in which workers do."""
+        self._stop_holding(task)
+        dice = runtime.random.randrange(8)
+        if dice == 0:
+            await attempt(runtime, None, lambda: task.fail(retry_in=runtime.random.choice((0, 0.2, 1))))
+        elif dice == 1:
+            await attempt(runtime, None, task.release)
+        else:
+
+            async def complete() -> list[bool]:
+                return [await task.complete()]
+
+            await self._complete([task], complete)
+
+    async def _complete(self, tasks: list[Task], call: Callable[[], Awaitable[list[bool]]]) -> None:
+        """Makes a call that completes these tasks, and judges what it returns for each."""
+        were_held = [task.state in HELD for task in tasks]
+        for task in tasks:
+            self._stop_holding(task)
+            self._unsure.add(task.id)  # Until the answer is there, and for good if its worker dies.
+        try:
+            completed = await call()
+        except QuorateError as error:
+            if error.retry is Retry.NEVER:
+                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+            return
+        for task, was_held, is_done in zip(tasks, were_held, completed, strict=True):
+            known = self._tasks[task.id]
+            if is_done:
+                if known.token > task.token or known.done:
+                    raise HistoryViolation(
+                        f"{self.name}: task {task.id} is completed under the old token {task.token}"
+                    )
+                known.done = True
+                self.completed += 1
+            elif not was_held or task.state in HELD:  # Otherwise the answer may be lost with the lease.
+                self._unsure.discard(task.id)
+
+    def _stop_holding(self, task: Task) -> None:
+        known = self._tasks[task.id]
+        if known.holder is not None and known.holder[1] is task:
+            known.holder = None
+
+    def _given(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
+        known = self._tasks.setdefault(task.id, _Known())
+        if is_limited and task.token < known.token:
+            return  # The answer came so late that the time limit was over, and the next worker has the task.
+        if known.done:
+            raise HistoryViolation(f"{self.name}: task {task.id} is given to a worker after it was completed")
+        if known.holder is not None and known.holder[1].state in HELD:
+            raise HistoryViolation(f"{self.name}: task {task.id} is given to a second worker")
+        if task.token <= known.token:
+            raise HistoryViolation(f"{self.name}: task {task.id} has token {task.token} after {known.token}")
+        known.token = task.token
+        known.holder = None if is_limited else (client, task)
+
+
+class ManyTasksWorkload(WorkQueueWorkload):
+    """The same promises for workers that take and complete several tasks in one call, under limits that
+    change. No task is lost through a time to live that outlasts the run."""
+
+    NAME = "many_tasks"
+    IS_RECORDED = False
+
+    def __init__(self, name: str = "many tasks") -> None:
+        super().__init__(name)
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        queue, random = client.work_queue(self.name), runtime.random
+        dice, limit_ms = random.randrange(10), random.choice(LIMITS_MS)
+        if dice == 0:
+            rate, running = random.choice((None, 3, 200)), random.choice((None, 0, 2, 10))
+            await attempt(runtime, limit_ms, lambda: queue.set_limits(rate=rate, running=running))
+        elif dice < 4:
+            values = range(random.choice((1, 3, 8)))
+            for id in await attempt(runtime, limit_ms, lambda: queue.submit_many(values, ttl=86_400)) or ():
+                self._tasks.setdefault(id, _Known())
+        else:
+            await self._work_on_many(client, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        await client.work_queue(self.name).set_limits()
+        await super().finish(client, runtime)
+
+    async def _work_on_many(self, client: Openers, runtime: Runtime) -> None:
+        queue, random = client.work_queue(self.name), runtime.random
+        tasks = await attempt(runtime, random.choice((5, 300, 2000)), lambda: queue.take_many(5)) or []
+        for task in tasks:
+            self._given(client, task)
+        await runtime.sleep_ms(random.choice((0, 5, 400)))
+        if tasks and random.randrange(4) == 0:
+            await self._end(tasks.pop(), runtime)
+        await self._complete(tasks, lambda: queue.complete_many(tasks))

@@ -1,0 +1,327 @@
+"""One client's process: the real session core, its connections, and the callers that use its handles."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, Protocol
+
+from xxhash import xxh3_64_intdigest
+
+from quorate.bench.verify.checker.record import Recorder
+from quorate.bench.verify.workloads.recording import RecordingClient
+from quorate.bench.verify.world.clock import PPM, Clock, Heap, Seed, Trace
+from quorate.bench.verify.world.port import SimPort
+from quorate.bench.verify.world.target import CLOCK_DRIFT_PPM_MAX
+from quorate.bench.verify.world.tasks import Future, Task
+from quorate.bench.verify.world.wires import REFUSAL_MS, TIMEOUT_MS, Listener, Wire
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.client.openers import Openers
+from quorate.router.session.core import Output, SessionCore
+from quorate.router.session.settings import SessionSettings
+
+POLLS_MAX: Final = 10_000
+"""The most polls in a row without new input. Beyond that the core spins."""
+
+
+class Addresses(Protocol):
+    """What a client can dial."""
+
+    @property
+    def nodes(self) -> Sequence[NodeId]:
+        """Every node that is not gone for good."""
+
+    @property
+    def addresses(self) -> Mapping[str, NodeId]:
+        """Nodes by their client addresses."""
+
+
+class SimClient(Openers):
+    """A client with an identity and a session of its own."""
+
+    def __init__(
+        self, *, number: int, heap: Heap, trace: Trace, seed: Seed, cluster: Addresses,
+        listeners: dict[NodeId, Listener], timeout_ms: int, addresses: Sequence[str] | None = None,
+        history: tuple[Recorder, Collection[str]] | None = None,
+    ) -> None:
+        """``addresses`` of nodes to begin with; None: drawn by the seed. ``history``: the recorder of calls,
+        and the names of the objects to record."""
+        self.number: Final = number
+        self.alive = True
+        self.may_lose_leases = True
+        self._heap = heap
+        self._trace = trace
+        self._cluster = cluster
+        self._listeners = listeners
+        self._who = f"c{number}"
+        self._random = seed.stream(f"wires/{number}")
+        random = seed.stream(f"client/{number}")
+        rate = PPM + random.randint(-CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
+        self.clock: Final = Clock(heap, start_ms=random.randint(0, 1 << 30), rate_ppm=rate)
+        known = [address for address, node in cluster.addresses.items() if node in cluster.nodes]
+        identity = random.randbytes(16)
+        self._given: Final = addresses or random.sample(known, random.randint(1, len(known)))
+        self.core: Final = SessionCore(
+            identity, self._given, seed.stream(f"session/{number}"), name=self._who,
+            settings=SessionSettings(timeout_ms=timeout_ms),
+        )
+        port = SimPort(self)
+        super().__init__("", port)
+        self.openers: Final[Openers] = self if history is None else RecordingClient(
+            "", port, history[0], self._who, history[1], partial(self._granted, history[0])
+        )
+        """What callers use: this client, or one that records their calls."""
+        self._grants: dict[Held, Callable[[], None]] = {}
+        """Grants that may be held, each with the action that records the loss of its lease."""
+        self._wires: dict[int, Wire] = {}
+        self._tasks: list[Task[Any]] = []
+        self._counted: list[Task[Any]] = []
+        self._backlog: list[Callable[[], None]] = []
+        self._paused = False
+        self._cuts = 0
+        self._polling = False
+        self._dirty = False
+        self._leaving = False
+        self._wake_at = -1
+        self.touch()
+
+    def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
+        """Records when the grant's lease is lost by this client's clock, which runs on when the process is
+        paused or dead, or by the word of the group."""
+        token = grant.token
+        self._grants[grant] = lambda: recorder.expire(kind, name, token, lets_go=self._leaving)
+        recorder.follow(kind, name, token, lambda: grant.remaining() * PPM / self.clock.rate_ppm)
+        self._look_at(grant)
+
+    def _look_at(self, grant: Held) -> None:
+        if grant.state == RELEASED:
+            self._grants.pop(grant, None)
+            return
+        left_ms = math.ceil(grant.remaining() * 1000)
+        self._record_losses()
+        if grant in self._grants:
+            self._heap.after(self.clock.true_delay_ms(max(left_ms, 1)), partial(self._look_at, grant))
+
+    def _record_losses(self) -> None:
+        for grant in [grant for grant in self._grants if grant.state == LeaseState.LOST]:
+            self._grants.pop(grant)()
+
+    def now_ms(self) -> int:
+        """The time of this client's clock."""
+        return self.clock.monotonic_ms()
+
+    def after(self, delay_ms: int, action: Callable[[], None]) -> None:
+        """Runs an action in the process after a delay by this client's clock."""
+        self._heap.after(self.clock.true_delay_ms(delay_ms), lambda: self._run(action))
+
+    def at_once(self, action: Callable[[], None]) -> None:
+        if self._polling:
+            action()
+            return
+        self._polling = True
+        try:
+            action()
+        finally:
+            self._polling = False
+        if self._dirty:
+            self.touch()
+
+    def track(self, task: Task[Any], *, counted: bool = False) -> None:
+        """Ends the task when the process dies. :meth:`die` returns how many ``counted`` tasks had not
+        ended."""
+        self._tasks = [other for other in self._tasks if not other.is_done]
+        self._tasks.append(task)
+        if counted:
+            self._counted.append(task)
+
+    def touch(self) -> None:
+        """Polls the core until it has nothing more to do."""
+        self._dirty = True
+        if self._polling:
+            return
+        self._polling = True
+        try:
+            for _ in range(POLLS_MAX):
+                if not self._dirty or not self.alive:
+                    return
+                self._dirty = False
+                self._carry_out(self.core.poll(self.now_ms()))
+        finally:
+            self._polling = False
+        raise InvariantViolation(f"client {self.number}'s core has more to do after each poll")
+
+    # --- Faults -------------------------------------------------------------------------------------
+
+    @property
+    def is_cut_off(self) -> bool:
+        return self._cuts > 0
+
+    @property
+    def is_stranded(self) -> bool:
+        """Whether no node has sent it the shard map, and all nodes that it was given are gone for good."""
+        nodes, addresses = self._cluster.nodes, self._cluster.addresses
+        return self.core.shard_map is None and all(addresses[one] not in nodes for one in self._given)
+
+    def pause(self, length_ms: int) -> None:
+        """Pauses the process for a while, as SIGSTOP does. Its clock runs on."""
+        if not self._paused:
+            self._paused = True
+            self._heap.after(length_ms, self._resume)
+
+    def disconnect(self) -> None:
+        """Breaks all connections."""
+        for wire in list(self._wires.values()):
+            wire.disconnect()
+
+    def drop_one(self, pick: int) -> None:
+        """Breaks one connection, chosen by ``pick``."""
+        if self._wires:
+            self._wires[sorted(self._wires)[pick % len(self._wires)]].disconnect()
+
+    def isolate(self, length_ms: int) -> None:
+        """Cuts the client off for a while."""
+        self._cuts += 1
+        self._heap.after(length_ms, self._rejoin)
+
+    def die(self) -> int:
+        """Kills the process. Returns how many of its counted tasks had not ended."""
+        self.alive = False
+        open_ = 0
+        for task in self._counted:
+            open_ += not task.is_done and not task.dropped
+        for task in self._tasks:
+            task.drop()
+        for wire in list(self._wires.values()):
+            wire.disconnect(client_knows=True)
+        self._wires.clear()
+        return open_
+
+    def heal(self) -> None:
+        """Ends all faults of this client."""
+        if self._cuts:
+            self._cuts = 1
+            self._rejoin()
+        self._resume()
+
+    def close(self) -> None:
+        """Releases its leases, and then ends the process."""
+        self._leaving = True
+        self.touch()
+
+    def report(self) -> str:
+        """The state of the client, for people."""
+        if not self.alive:
+            return f"c{self.number}: gone"
+        now = self.now_ms()
+        groups = "; ".join(
+            f"g{group} {one.state.value} number {one.number}"
+            for group, session in sorted(self.core.groups.items()) for one in session.registrations()
+        )
+        tasks = sum(not task.is_done for task in self._counted)
+        return f"c{self.number}: {self.core.state(now)}, {len(self._wires)} wires, {tasks} tasks; {groups}"
+
+    # --- Connections --------------------------------------------------------------------------------
+
+    def receive(self, connection: int, data: bytes) -> None:
+        self._run(lambda: self._received(connection, data))
+
+    def disconnected(self, connection: int) -> None:
+        self._run(lambda: self._lost(connection))
+
+    def _received(self, connection: int, data: bytes) -> None:
+        if connection in self._wires:
+            digest = xxh3_64_intdigest(data)
+            self._trace(self._who, f"hears on {connection}: {len(data)} bytes, {digest:016x}")
+            self.core.received(self.now_ms(), connection, data)
+            self.touch()
+
+    def _lost(self, connection: int) -> None:
+        self._trace(self._who, f"loses connection {connection}")
+        self._wires.pop(connection, None)
+        self.core.disconnected(self.now_ms(), connection)
+        self.touch()
+
+    def _dial(self, connection: int, address: str) -> None:
+        # The shard map lists a new node before it starts for the first time.
+        node = self._cluster.addresses.get(address)
+        listener = None if node is None else self._listeners.get(node)
+        if self.is_cut_off:
+            self._heap.after(self._random.randint(*TIMEOUT_MS), lambda: self.disconnected(connection))
+        elif listener is None or not listener.is_open:
+            self._heap.after(self._random.randint(*REFUSAL_MS), lambda: self.disconnected(connection))
+        else:
+            wire = Wire(self._heap, self._random, self, connection, listener)
+            self._wires[connection] = wire
+            listener.accept(wire)
+            self._heap.after(self._random.randint(*REFUSAL_MS), lambda: self._run(lambda: self._dialed(wire)))
+
+    def _dialed(self, wire: Wire) -> None:
+        if not wire.broken:
+            self._trace(self._who, f"connection {wire.connection} to n{wire.listener.node.node} stands")
+            self.core.connected(self.now_ms(), wire.connection)
+            self.touch()
+
+    # --- The core -----------------------------------------------------------------------------------
+
+    def _run(self, action: Callable[[], None]) -> None:
+        """Runs an action in the process, or keeps it until a paused process resumes."""
+        if self._paused:
+            self._backlog.append(action)
+        elif self.alive:
+            action()
+
+    def _carry_out(self, output: Output) -> None:
+        for connection, data in output.frames:
+            wire = self._wires.get(connection)
+            if wire is not None:
+                wire.to_node(data)
+        for connection in output.close:
+            wire = self._wires.pop(connection, None)
+            if wire is not None:
+                wire.disconnect(client_knows=True)
+        for connection, address in output.dial:
+            self._trace(self._who, f"dials {address} as connection {connection}")
+            self._dial(connection, address)
+        for lease in output.lost:
+            self._trace(self._who, f"judges its lease with g{lease.group} lost, number {lease.number}")
+            if not self.may_lose_leases:
+                raise InvariantViolation(f"client {self.number} lost a lease, although its keepalives arrive")
+        if output.lost:
+            self._record_losses()
+        for call in output.finished:
+            if isinstance(call.token, Future):
+                call.token.resume(call)
+        for watch in output.watches:
+            if isinstance(watch.token, Future):
+                watch.token.resume()
+        if self._leaving and self.core.end_sessions(self.now_ms()):
+            self.die()
+        elif self._wake_at != output.wake_ms:
+            self._wake_at = output.wake_ms
+            self.after(max(output.wake_ms - self.now_ms(), 1), lambda: self._wake(output.wake_ms))
+
+    def _wake(self, at: int) -> None:
+        if at == self._wake_at:
+            self._wake_at = -1
+            self.touch()
+
+    def _resume(self) -> None:
+        if not self._paused:
+            return
+        self._paused = False
+        self._trace(self._who, "goes on after a pause")
+        backlog, self._backlog = self._backlog, []
+        for action in backlog:
+            self._run(action)
+
+    def _rejoin(self) -> None:
+        if self._cuts == 0:
+            return
+        self._cuts -= 1
+        if self._cuts == 0:
+            for wire in list(self._wires.values()):
+                wire.release()

@@ -1,0 +1,369 @@
+"""The nodes of a simulated cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from random import Random
+from typing import Final
+
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.failpoints import Failpoints
+from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.nodes import Ledgers, SimNode
+from quorate.bench.verify.world.operator import Operator
+from quorate.bench.verify.world.target import Details
+from quorate.bench.verify.world.wires import Listener
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.types import Config, ReplicaId
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.wire import SectionKind
+from quorate.shards.replica.system import levels
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.orderings import RAFT
+from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.records import level_record
+from quorate.shards.replica.system.state import ClusterState
+
+START_MS: Final = 100_000
+"""By how much the clock of each node is ahead of that of the one before."""
+
+Watcher = Callable[[NodeId], None]
+
+
+class Cluster(Computers[bytes, SimNode]):
+    """Nodes with their disks and clocks, and the network between them. Faults act on it."""
+
+    def __init__(
+        self, heap: Heap, trace: Trace, seed: Seed, *, nodes: int, groups: int, replicas: int,
+        release: Levels = OWN_LEVELS, machines: Mapping[str, Sequence[int]] | None = None,
+        ordering: str = RAFT,
+    ) -> None:
+        """``release``: the levels that the nodes know at first. ``machines``: the versions of users' state
+        machines that all nodes have."""
+        super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
+        infos = tuple(_info(node) for node in self.nodes)
+        self.founding: Final = Founding(infos, groups, replicas, level=release.highest, ordering=ordering)
+        self.releases: Final = dict.fromkeys(self.nodes, release)
+        """The levels that each node's release knows."""
+        self.ledgers: Final = Ledgers(self.disks)
+        self.settings: Final = draw_settings(seed, machines or {})
+        self.snapshots = 0
+        """Snapshots installed by processes that have ended."""
+        self.restarts_failed = False
+        """Whether a node that stops by itself is restarted at once: after healing it is."""
+        self.started: Watcher = lambda node: None
+        self.stopped: Watcher = lambda node: None
+        self.retired: Watcher = lambda node: None
+        self.client_disturbed: Callable[[Details], None] = lambda details: None
+        self.burst_began: Callable[[int, int], None] = lambda clients, length_ms: None
+        self.failpoints: Final = Failpoints()
+        self.operator: Final = Operator(heap, self, seed.stream("operator"))
+        self.addresses: Final = {node.client_address: node.id for node in self.founding.nodes}
+        """By client address. A node that joins is added when it starts."""
+        self._joined: dict[NodeId, tuple[NodeInfo, ReplicaId, dict[ReplicaId, NodeId]]] = {}
+        """By node that joined later: its addresses, its replica of group 0, and the nodes of all its replicas
+        then."""
+        self._retired: set[NodeId] = set()
+
+    def crash(self, node: NodeId) -> None:
+        self.snapshots += self.up[node].engine.snapshots.installed
+        super().crash(node)
+        self.stopped(node)
+
+    def restart(self, node: NodeId) -> None:
+        if node in self._retired:
+            return
+        self.boots += 1
+        self.disks[node].sync_fails = False
+        try:
+            started = self._boot(node)
+        except StoreDamaged as damaged:
+            self.trace(f"n{node}", f"does not serve: {damaged}")
+            return
+        self.trace(f"n{node}", f"starts as boot {self.boots}")
+        self.up[node] = started
+        self.network.attach(started)
+        self.started(node)
+        started.start(partial(self._enter, node))
+
+    def _enter(self, node: NodeId, engine: Engine) -> None:
+        """Makes a node found the cluster, or join it."""
+        if node in self._joined:
+            own, replica, nodes = self._joined[node]
+            engine.register(own, None)
+            engine.join(replica, nodes)
+        else:
+            engine.form(self.founding)
+
+    def _boot(self, node: NodeId) -> SimNode:
+        return SimNode(
+            node=node, boot=self.boots, heap=self.heap, trace=self.trace, seed=self.seed,
+            disk=self.disks[node], clock=self.clocks[node], network=self.network, ledgers=self.ledgers,
+            sync_ms=self.sync_ms[node], failed=self._sync_failed, settings=self.settings,
+            failpoints=self.failpoints, died=self._died, releases=self.releases,
+        )
+
+    def listener(self, node: NodeId) -> Listener:
+        """Accepts the clients of a node that has started."""
+        return Listener(self.up[node])
+
+    def begin_healing(self) -> None:
+        """The faults are about to end."""
+        self.restarts_failed = True
+
+    def close(self) -> None:
+        """Does nothing: the disks are in memory."""
+
+    def arm(self, node: NodeId, point: str, hits: int) -> None:
+        self.failpoints.arm(node, point, hits)
+
+    def disarm(self, node: NodeId) -> None:
+        self.failpoints.disarm(node)
+
+    def transfer(self, pick: int, to: NodeId) -> NodeId | None:
+        led = [
+            (node, driver) for _, node in sorted(self.up.items())
+            for _, driver in sorted(node.engine.groups.items()) if driver.leads
+        ]
+        if not led:
+            return None
+        node, driver = led[pick % len(led)]
+        node.run(lambda: self._transfer(node, driver, to))
+        return node.node
+
+    def _transfer(self, node: SimNode, driver: GroupDriver, to: NodeId) -> None:
+        self.trace(f"n{node.node}", f"hands g{driver.group} to n{to}: {driver.transfer(to)}")
+        node.engine.here.touch(driver)
+        node.wake(0)
+
+    # --- Changes ------------------------------------------------------------------------------------
+
+    def change(self, kind: str, pick: int) -> None:
+        self.trace("fault", f"wanted: {kind}")
+        self.operator.change(kind, pick)
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether all changes have ended."""
+        return self.operator.is_idle
+
+    @property
+    def state(self) -> ClusterState | None:
+        """The newest state of group 0 that a running node knows."""
+        states = [node.engine.cluster for node in self.up.values() if node.engine.cluster is not None]
+        return max(states, key=lambda state: state.shard_map.version, default=None)
+
+    def log(self, record: bytes, pick: int) -> None:
+        """Sends a record to group 0 through a running node. It may be lost."""
+        up = [node for _, node in sorted(self.up.items())]
+        if up:
+            node = up[pick % len(up)]
+            node.run(partial(self._log, node, record))
+
+    @staticmethod
+    def _log(node: SimNode, record: bytes) -> None:
+        node.engine.routing.send(NodePart.NONE, 0, SYSTEM_GROUP, record)
+        node.wake(0)
+
+    def slots_with_rows(self, group: GroupId) -> list[int]:
+        """The slots in which a replica of the group has rows."""
+        drivers = (node.engine.groups.get(group) for _, node in sorted(self.up.items()))
+        driver = next((driver for driver in drivers if driver is not None), None)
+        if driver is None:
+            return []
+        node = next(node for node in self.up.values() if node.engine.groups.get(group) is driver)
+        rows = node.disk.live.state(group, driver.epoch).rows
+        return sorted({int.from_bytes(key[:2], "big") for key in rows} - {GROUP_SLOT})
+
+    def add_node(self, node: NodeId, replica: ReplicaId) -> None:
+        """Starts a node with an empty disk, which group 0 has admitted."""
+        state = self.state
+        if state is None:
+            raise InvariantViolation(f"node {node} was admitted to a cluster that has not formed")
+        nodes = {placed.replica: placed.node for placed in state.placements[SYSTEM_GROUP]}
+        own = state.shard_map.nodes[node]
+        self._joined[node] = own, replica, nodes
+        self.addresses[own.client_address] = node
+        self.releases[node] = OWN_LEVELS
+        self.add(node, start_ms=node * START_MS)
+        self.restart(node)
+
+    def install(self, node: NodeId, release: Levels) -> None:
+        """Installs a release on a node, and restarts the node if it runs."""
+        self.trace("fault", f"node {node} gets the release of level {release.highest}")
+        self.releases[node] = release
+        if node in self.up:
+            self.crash(node)
+            self.restart(node)
+
+    def upgrade(self) -> bytes | None:
+        """What ``quorate cluster upgrade`` logs. None if it refuses, or if no node with today's release leads
+        group 0. Operators do not run it within the second in which a node's release changes."""
+        for _, node in sorted(self.up.items()):
+            system = node.engine.groups.get(SYSTEM_GROUP)
+            if system is None or not system.leads or node.levels != OWN_LEVELS:
+                continue
+            seen = node.engine.forwarding.levels
+            if any(known != self.releases[peer] for peer, known in seen.items()):
+                return None
+            state = node.engine.cluster
+            if state is None or levels.obstacle_to_level(state, node.node, seen, LEVEL):
+                return None
+            return level_record(LEVEL)
+        return None
+
+    def stop_forgotten(self, state: ClusterState) -> None:
+        """Stops the nodes that the state no longer lists, as their peers would have them do. A node that is
+        newer than the state goes on."""
+        for node in [node for node in self.nodes if node < state.next_node and node not in state.members]:
+            self.retire_node(node)
+
+    def retire_node(self, node: NodeId) -> None:
+        """Stops a node for good."""
+        if node in self._retired:
+            return
+        self.trace("fault", f"node {node} is gone for good")
+        self._retired.add(node)
+        self.nodes.remove(node)
+        if node in self.up:
+            self.crash(node)
+        self.retired(node)
+
+    def disturb_client(self, details: Details) -> None:
+        self.client_disturbed(details)
+
+    def burst(self, clients: int, length_ms: int) -> None:
+        self.burst_began(clients, length_ms)
+
+    @property
+    def installed(self) -> int:
+        """The number of snapshots installed so far."""
+        return self.snapshots + sum(node.engine.snapshots.installed for node in self.up.values())
+
+    # --- Checks after healing -----------------------------------------------------------------------
+
+    @property
+    def groups(self) -> list[GroupId]:
+        """All groups of running nodes."""
+        return sorted({group for node in self.up.values() for group in node.engine.groups})
+
+    def has_formed(self) -> bool:
+        """Whether every node is up, knows the shard map and the leader of each of its groups."""
+        return sum(node.engine.ready for node in self.up.values()) == len(self.nodes)
+
+    def has_converged(self) -> bool:
+        """Whether all replicas of each group have applied and written the same index, with the same state
+        hash."""
+        return self.has_formed() and all(len(self._positions(group)) == 1 for group in self.groups)
+
+    def has_no_sessions(self) -> bool:
+        """Whether no replica has a session left."""
+        return not any(
+            driver.applier.sessions for node in self.up.values() for driver in node.engine.groups.values()
+        )
+
+    def _positions(self, group: GroupId) -> set[tuple[int, int]]:
+        """For each replica the applied index that it has written, and its state hash; (-1, node) for one that
+        has not applied its whole log."""
+        found: set[tuple[int, int]] = set()
+        for number, node in self.up.items():
+            driver = node.engine.groups.get(group)
+            if driver is None:
+                continue
+            image = node.disk.live
+            applied = image.applied[group][0]
+            if applied == driver.replica.applied == driver.replica.last_index:
+                found.add((applied, image.state(group, driver.epoch).sum))
+            else:
+                found.add((-1, number))
+        return found
+
+    def check_end(self) -> None:
+        """The last checks of a run."""
+        self.check_hashes()
+        self.check_slots()
+
+    def check_hashes(self) -> None:
+        """Raises InvariantViolation if two replicas at the same index differ in their state."""
+        for group in self.groups:
+            positions = {position for position in self._positions(group) if position[0] >= 0}
+            if len({index for index, _ in positions}) < len(positions):
+                raise InvariantViolation(f"group {group}: replicas at the same index differ in their state")
+
+    def check_slots(self) -> None:
+        """Raises InvariantViolation if a slot has no owner, or another one than the shard map says."""
+        state, owners = self.state, self.ledgers.slots.owners
+        if state is None:
+            return
+        wrong = [slot for slot, group in enumerate(state.shard_map.owners) if owners.get(slot) != group]
+        if wrong:
+            slot = wrong[0]
+            raise InvariantViolation(
+                f"{len(wrong)} slots are not where the shard map says: slot {slot} is served by group"
+                f" {owners.get(slot)}, not by {state.shard_map.owners[slot]}"
+            )
+
+    def report(self) -> str:
+        """The state of every replica, for people."""
+        lines = []
+        for number, node in sorted(self.up.items()):
+            states = [
+                f"g{group} role {driver.replica.role} term {driver.replica.term}"
+                f" leader {driver.replica.leader} last {driver.replica.last_index}"
+                f" commit {driver.replica.commit} applied {driver.replica.applied}"
+                f" sessions {[number for number, _, _ in driver.applier.sessions]}"
+                for group, driver in sorted(node.engine.groups.items())
+            ]
+            lines.append(f"n{number}: " + "; ".join(states))
+        return "\n".join(lines)
+
+    def _died(self, node: NodeId, point: str) -> None:
+        self.trace(f"n{node}", f"dies at {point}")
+        self.crash(node)
+
+    def _sync_failed(self, node: NodeId) -> None:
+        self.trace(f"n{node}", "stops: its sync failed")
+        self.crash(node)
+        if self.restarts_failed:
+            self.restart(node)
+
+
+def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSettings:
+    """The settings of all engines of a run."""
+    return replace(_settings(seed.stream("settings"), seed.stream("rest").random() < 0.8), machines=machines)
+
+
+def _settings(random: Random, rests: bool) -> EngineSettings:
+    """Small limits in most runs, so that logs are cut and snapshots sent within seconds. ``rests``: whether
+    groups may rest."""
+    if random.random() < 0.2:
+        return EngineSettings(raft=Config(rests=rests))
+    return EngineSettings(
+        raft=Config(tail_bytes_max=random.choice((1, 2000, 1 << 20)), rests=rests),
+        flush_interval_ms=100, flush_slice_bytes=1,
+        log_cut_interval_ms=random.choice((20, 200)), log_tail_entries=random.choice((0, 3, 30)),
+        log_tail_bytes=random.choice((100, 10_000)), log_held_bytes=random.choice((2000, 1 << 20)),
+        snapshot_part_bytes=random.choice((2000, 40_000)), snapshot_window_bytes=random.choice((1, 30_000)),
+        balance_interval_ms=random.choice((100, 1000)), balance_up_ms=random.choice((300, 3000)),
+        snapshot_bytes_a_second=random.choice((1 << 23, 1 << 27)), snapshots_sent_max=random.choice((1, 4)),
+        snapshots_received_max=random.choice((1, 4)), snapshot_silence_ms=random.choice((800, 5000)),
+        apply_bytes=random.choice((1, 2000, 1 << 16)),
+        answers_early=random.choice((1, 2, 64)),
+    )
+
+
+def _is_loose(section: bytes) -> bool:
+    return section[0] in (SectionKind.RAFT, SectionKind.HEARTBEATS)
+
+
+def _info(node: NodeId) -> NodeInfo:
+    return NodeInfo(node, f"n{node}", f"client-{node}:1", f"peer-{node}:1", bytes([node]) * 16)

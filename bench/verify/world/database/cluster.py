@@ -1,0 +1,306 @@
+"""The processes of a simulated cluster on a database."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any, Final
+
+from xxhash import xxh3_64_intdigest
+
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.cluster import START_MS, Watcher, draw_settings
+from quorate.bench.verify.world.database.connection import Conditions
+from quorate.bench.verify.world.database.invariants import CacheChecks, Commit, JournalChecks
+from quorate.bench.verify.world.database.node import ActiveNode
+from quorate.bench.verify.world.database.process import Shared, SimProcess
+from quorate.bench.verify.world.database.server import Server, contains
+from quorate.bench.verify.world.failpoints import Died, Failpoints
+from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.target import Details
+from quorate.bench.verify.world.wires import Listener
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.node.rollbacks import Rollbacks
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.cache import CacheDirectory
+from quorate.shards.storage.database.journal import Record, objection
+from quorate.shards.storage.database.roles import ACTIVE, STANDBY, RoleSettings
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+
+MEMORY: Final = "/dev/shm"
+MEMORY_BYTES_MIN: Final = 1 << 30
+PATIENCE_MS: Final = 3000
+"""After healing, the operator checks this often whether the journal stays blocked."""
+BALLASTS: Final = (0, 20_000, 20_000, 40_000, 40_000)
+"""Each run draws one; see ``Shared.ballast_bytes``."""
+_SIZES: Final = StoreSettings(write_buffer_bytes=4 << 20)
+
+
+class DatabaseCluster(Computers[bytes, Any]):
+    """Processes with their clocks and caches, and the database. The simulated disks and the network between
+    nodes stay unused."""
+
+    def __init__(
+        self, heap: Heap, trace: Trace, seed: Seed, *, processes: int, groups: int,
+        settings: RoleSettings, ballast_bytes: int = 0, machines: Mapping[str, Sequence[int]] | None = None,
+    ) -> None:
+        """``settings``: those of all processes, except for their names and addresses."""
+        super().__init__(heap, trace, seed, processes, start_ms=START_MS, loose=lambda section: False)
+        self.processes: Final[dict[NodeId, SimProcess]] = self.up
+        self.addresses: Final = {_address(node): node for node in self.nodes}
+        self.settings: Final = settings
+        self.server: Final = Server(heap)
+        self.conditions: Final = Conditions()
+        self.failpoints: Final = Failpoints()
+        self.started: Watcher = lambda node: None
+        self.stopped: Watcher = lambda node: None
+        self.client_disturbed: Callable[[Details], None] = lambda details: None
+        self.burst_began: Callable[[int, int], None] = lambda clients, length_ms: None
+        self.is_changed: Final = True
+        self._directories: Final = _Directories()
+        self._checks: Final = JournalChecks(self.server, self.settings.turn_bytes, self.events)
+        self._shared: Final = Shared(
+            heap, trace, self.server, self.conditions, self._checks,
+            CacheChecks(self.server, self._directories, self.events), draw_settings(seed, machines or {}),
+            groups, ballast_bytes, self._entered, self._node_started, self._node_stopped, self.crash,
+        )
+        self._terminated: Final[dict[NodeId, bool]] = {}
+        """The processes that have got TERM, and whether each is to start again."""
+        self._is_compared = False
+        trace("world", f"on a database, with {self.settings}, and notes of {ballast_bytes} bytes")
+
+    # --- Processes ----------------------------------------------------------------------------------
+
+    def restart(self, node: NodeId, *, is_new: bool | None = None) -> None:
+        """``is_new``: whether its ``--data`` is empty, or names a record that the former start has seen. By
+        default the seed decides."""
+        self.boots += 1
+        random = self.seed.stream(f"process/{node}/{self.boots}")
+        is_new = random.random() < 0.5 if is_new is None else is_new
+        directory = self._directories.open(f"n{node}", is_new=is_new)
+        settings = replace(self.settings, name=f"n{node}", address=_address(node))
+        self.trace(f"n{node}", f"starts as boot {self.boots}")
+        self.processes[node] = SimProcess(node, self._shared, settings, self.clocks[node], random, directory)
+        self.processes[node].start()
+
+    def crash(self, node: NodeId) -> None:
+        self.trace(f"n{node}", "ends")
+        self.processes.pop(node).kill()
+        if self._terminated.pop(node, False):
+            self.heap.after(0, partial(self.start_again, node))
+
+    def terminate(self, node: NodeId) -> None:
+        self.say(f"node {node} gets TERM")
+        self._terminated.setdefault(node, False)
+        self.processes[node].run(self.processes[node].terminate)
+
+    @property
+    def active(self) -> NodeId | None:
+        writers = [(one.roles.follower.last, node) for node, one in self.processes.items() if one.node]
+        return max(((last.seq, node) for last, node in writers if last), default=(0, None))[1]
+
+    def start_again(self, node: NodeId) -> None:
+        if node in self._terminated:
+            self._terminated[node] = True
+        elif node not in self.processes:
+            self.restart(node)
+
+    def _node_started(self, node: NodeId) -> None:
+        self.started(node)
+
+    def _node_stopped(self, node: NodeId) -> None:
+        self.stopped(node)
+
+    def listener(self, node: NodeId) -> Listener:
+        """Accepts the clients of a node that has started, unless they have seen more than it has."""
+        process = self.processes[node]
+        if process.node is None:
+            raise InvariantViolation(f"n{node} listens without a node")
+        return Listener(
+            process.node, Rollbacks(process.node.engine, partial(setattr, process.roles, "doubt")).refusal
+        )
+
+    def close(self) -> None:
+        """Ends all processes, and deletes their caches."""
+        try:
+            while self.processes:
+                self.processes.popitem()[1].kill()
+        finally:
+            self._directories.close()
+
+    def _entered(self, node: NodeId, record: Record) -> Commit:
+        self.trace(
+            "db", f"record {record.seq} by n{node}, base {record.base}, {len(record.body)} bytes, "
+            f"{xxh3_64_intdigest(record.body):016x}{', turns' if record.turns else ''}",
+        )
+        commit = self._checks.entered(record)
+        is_repeated = any(contains(rows, record) for rows in self.server.former)
+        self.events["records sent again"] += is_repeated
+        is_cut = record.body.startswith(steps.MORE)
+        points = {
+            "committed": True, "taken_over": record.writer != self.server.rows[-2].record.writer,
+            "in_message": is_cut, "copy_begun": record.turns, "repairing": is_repeated,
+            "in_copy": record.base < self.server.rows[-1].began,
+        }
+        try:
+            for point in (point for point, is_there in points.items() if is_there and node in self.processes):
+                self.failpoints.passes(node, point)
+        except Died as died:
+            self.trace(f"n{node}", f"dies at {died}")
+            for other in self.nodes:
+                self.disarm(other)
+            self.crash(node)
+        return commit
+
+    # --- Faults -------------------------------------------------------------------------------------
+
+    def arm(self, node: NodeId, point: str, hits: int) -> None:
+        self.failpoints.arm(node, point, hits)
+
+    def disarm(self, node: NodeId) -> None:
+        self.failpoints.disarm(node)
+
+    def transfer(self, pick: int, to: NodeId) -> NodeId | None:
+        """Does nothing: each group has one replica."""
+        return None
+
+    def disturb_client(self, details: Details) -> None:
+        self.client_disturbed(details)
+
+    def burst(self, clients: int, length_ms: int) -> None:
+        self.burst_began(clients, length_ms)
+
+    # --- Healing ------------------------------------------------------------------------------------
+
+    def begin_healing(self) -> None:
+        """The faults are about to end."""
+        self.heap.after(0, partial(self._operate, was_blocked=False))
+
+    def _operate(self, *, was_blocked: bool) -> None:
+        is_blocked = self._is_rightly_blocked()
+        if was_blocked and is_blocked:
+            self._bring_back()
+            is_blocked = False
+        self.heap.after(PATIENCE_MS, partial(self._operate, was_blocked=is_blocked))
+
+    def _is_rightly_blocked(self) -> bool:
+        """Whether no process may take over after a failover, since none can tell what it has lost."""
+        server = self.server
+        if not server.rows or any(process.roles.role == ACTIVE for process in self.processes.values()):
+            return False
+        is_unchecked = server.head.timeline != server.timeline and not self.settings.is_lossless
+        has_lost = any(not contains(server.rows, rows[-1].record) for rows in server.former)
+        return (is_unchecked or has_lost) and bool(objection(server.look(), self.settings.is_lossless))
+
+    def _bring_back(self) -> None:
+        """Brings back a primary with all acknowledged records. Unlike ``recover``, that lets the checker
+        judge the whole run. Processes that have seen other records start with an empty ``--data``."""
+        server, acknowledged = self.server, self._checks.acknowledged
+        server.bring_back((acknowledged and self._checks.history_of(acknowledged)) or server.rows)
+        self.trace("world", f"the journal stays blocked: a primary with {server.head.seq} records returns")
+        self.events["former primaries brought back"] += 1
+        for node, process in sorted(self.processes.items()):
+            seen = process.roles.follower.seen
+            if seen is not None and not contains(server.rows, seen):
+                self.crash(node)
+                self.restart(node, is_new=True)
+
+    # --- Checks after healing -----------------------------------------------------------------------
+
+    @property
+    def _serving(self) -> list[ActiveNode]:
+        return [one.node for one in self.processes.values() if one.node is not None and one.node.engine.ready]
+
+    def has_no_sessions(self) -> bool:
+        """Whether a node serves, and has no session left."""
+        groups = [driver for node in self._serving for driver in node.engine.groups.values()]
+        return bool(groups) and not any(driver.applier.sessions for driver in groups)
+
+    def has_converged(self) -> bool:
+        """Whether one process serves and all others are standbys, and whether their caches and a new one have
+        equalled the writer's store since the first call of this method."""
+        processes = self.processes.values()
+        if not self._is_compared:
+            self._is_compared = True
+            for process in processes:
+                process.compare_ms = 0
+        roles = sorted(one.roles.role for one in processes)
+        return (
+            len(self._serving) == 1 and roles == [ACTIVE, *[STANDBY] * (len(self.nodes) - 1)]
+            and all(one.compare_ms and not one.roles.problem for one in processes)
+        )
+
+    def check_end(self) -> None:
+        """Raises InvariantViolation if the journal lacks an acknowledged record."""
+        acknowledged = self._checks.acknowledged
+        if acknowledged is not None and not contains(self.server.rows, acknowledged):
+            raise InvariantViolation(f"the journal ends without the acknowledged record {acknowledged.seq}")
+
+    def report(self) -> str:
+        """The state of the journal and of every process, for people."""
+        lines = [f"db: {len(self.server.rows)} records, timeline {self.server.timeline}"]
+        for node, process in sorted(self.processes.items()):
+            roles, last = process.roles, process.roles.follower.last
+            lines.append(f"n{node}: {roles.role} at record {last and last.seq} {roles.problem}".rstrip())
+        return "\n".join(lines)
+
+
+class _Directories:
+    """The directories of a run's caches. It keeps the cold caches of the checks itself."""
+
+    def __init__(self) -> None:
+        self._root: Path | None = None
+        self._cold: CacheDirectory | None = None
+
+    def _path(self, name: str) -> Path:
+        if self._root is None:
+            self._root = Path(tempfile.mkdtemp(prefix="quorate-simulate-", dir=_memory()))
+        return self._root / name
+
+    def open(self, name: str, *, is_new: bool) -> CacheDirectory:
+        if is_new:
+            shutil.rmtree(self._path(name), ignore_errors=True)
+        return CacheDirectory(self._path(name), _SIZES)
+
+    def new_store(self) -> RocksStore:
+        self._cold = self._cold or self.open("cold", is_new=True)
+        return self._cold.new_store()
+
+    async def sleep(self, duration_ms: int) -> None:
+        raise InvariantViolation(f"a cache in {self._root} refuses writes; choose another place with TMPDIR")
+
+    def close(self) -> None:
+        if self._cold is not None:
+            self._cold.close()
+        if self._root is not None:
+            shutil.rmtree(self._root, ignore_errors=True)
+
+
+def _memory() -> str | None:
+    """A file system in memory, unless ``TMPDIR`` is set. On a disk, each new store waits for syncs."""
+    if "TMPDIR" in os.environ or not os.access(MEMORY, os.W_OK):
+        return None
+    return MEMORY if shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN else None
+
+
+def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:
+    """Small sizes in most runs, so that copies, deletions and split messages happen within seconds."""
+    settings = RoleSettings("", "", takeover_ms=random.choice((1000, 1000, 2000)), is_lossless=is_lossless)
+    if random.random() < 0.1:
+        return settings
+    return replace(
+        settings, turn_bytes=random.choice((1000, 1000, 1 << 20)), slice_bytes=random.choice((2000, 50_000)),
+        kept_bytes=random.choice((0, 50_000, 1 << 20, 1 << 24)),
+        body_bytes=random.choice((6000, 30_000, 1 << 20)),
+    )
+
+
+def _address(node: NodeId) -> str:
+    return f"client-{node}:1"

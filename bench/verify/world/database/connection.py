@@ -1,0 +1,175 @@
+"""The port to the journal of one simulated process. Requests and answers take time, and may be lost."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from random import Random
+from typing import Any, Final, Protocol, TypeVar
+
+from quorate.bench.verify.world.clock import Action, Heap
+from quorate.bench.verify.world.database.invariants import Commit
+from quorate.bench.verify.world.database.server import SINCE_RECORDS, Server
+from quorate.bench.verify.world.tasks import Future
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.storage.database.journal import JournalError, Look, Record, Report
+
+T = TypeVar("T")
+
+SHORT_READS: Final = 100
+"""So many reads of a thousand end after a few records, as those of large records do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Quality:
+    """How statements fare. Chances are per thousand."""
+
+    delay_ms: int = 2
+    """The longest time of a request, and of an answer."""
+    lost_requests: int = 0
+    lost_answers: int = 0
+    late: int = 0
+    """The chance that a statement runs after its process has got an error."""
+
+
+@dataclass(slots=True)
+class Conditions:
+    """What faults have done to the way to the database. Faults of one kind may overlap, so most are counted.
+    """
+
+    quality: Quality = Quality()
+    outages: int = 0
+    stalls: int = 0
+    """While the replica stalls, commits become visible and are reported as errors."""
+    cuts: Counter[NodeId] = field(default_factory=Counter)
+    held: list[Action] = field(default_factory=list)
+    """Requests of processes that are cut off. They arrive when the cut ends."""
+
+
+class Owner(Protocol):
+    """The process that has the connection."""
+
+    @property
+    def number(self) -> NodeId:
+        """Its computer."""
+
+    def run(self, action: Action) -> None:
+        """Runs an action in the process."""
+
+    def after(self, delay_ms: int, action: Action) -> None:
+        """The same after a delay by its clock."""
+
+    def asks(self) -> None:
+        """The process begins a statement."""
+
+    def answered(self, error: JournalError | None) -> None:
+        """The statement has ended."""
+
+
+class SimJournal:
+    """See :class:`quorate.shards.storage.database.journal.Journal`."""
+
+    def __init__(
+        self, heap: Heap, random: Random, server: Server, conditions: Conditions, owner: Owner,
+        patience_ms: int, entered: Callable[[Record], Commit],
+    ) -> None:
+        """``patience_ms``: the time limit of a statement. ``entered`` is called for each new row."""
+        self._heap: Final = heap
+        self._random: Final = random
+        self._server: Final = server
+        self._conditions: Final = conditions
+        self._owner: Final = owner
+        self._patience_ms: Final = patience_ms
+        self._entered: Final = entered
+        self._open = Future()
+        self._has_given_up = False
+        self.commit: Commit | None = None
+        """The last append whose success the process has learned."""
+
+    def give_up(self) -> None:
+        """Makes the open statement and all later ones fail, as the end of ``Connection.hurry`` does."""
+        self._has_given_up = True
+        self._open.resume(error=JournalError("no answer before this process stopped"))
+
+    async def create(self, first: Record) -> None:
+        await self._ask(partial(self._server.create, first))
+
+    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+        return await self._ask(partial(self._server.look, report, forget))
+
+    async def since(self, seq: int) -> Sequence[Record]:
+        count = self._random.randint(2, 9) if self._happens(SHORT_READS) else SINCE_RECORDS
+        return await self._ask(partial(self._server.since, seq, count))
+
+    async def append(self, record: Record, former: bytes, timeline: int) -> None:
+        self.commit = await self._ask(partial(self._append, record, former, timeline))
+
+    def _append(self, record: Record, former: bytes, timeline: int) -> Commit:
+        self._server.append(record, former, timeline)
+        commit = self._entered(record)
+        if self._conditions.stalls:
+            raise JournalError("the wait for the replica was cancelled")
+        self._server.replicated = record.seq
+        return commit
+
+    async def _ask(self, statement: Callable[[], T]) -> T:
+        self._owner.asks()
+        answer = self._open = Future()
+        if self._has_given_up:
+            self.give_up()
+        else:
+            self._send(statement, answer)
+        try:
+            result: T = await answer
+        except JournalError as error:
+            self._owner.answered(error)
+            raise
+        self._owner.answered(None)
+        return result
+
+    def _send(self, statement: Callable[[], object], answer: Future) -> None:
+        quality, arrive = self._conditions.quality, partial(self._arrive, statement, answer)
+        self._owner.after(self._patience_ms, lambda: answer.resume(error=JournalError("no answer in time")))
+        if self._happens(quality.lost_requests):
+            self._lose(answer)
+        elif self._happens(quality.late):
+            self._lose(answer)
+            latest_ms = self._random.choice((20, 3 * self._patience_ms))
+            self._heap.after(self._random.randint(1, latest_ms), arrive)
+        else:
+            self._heap.after(self._random.randint(0, quality.delay_ms), arrive)
+
+    def _arrive(self, statement: Callable[[], object], answer: Future) -> None:
+        conditions, number = self._conditions, self._owner.number
+        if conditions.cuts[number]:
+            conditions.held.append(partial(self._arrive, statement, answer))
+        elif conditions.outages:
+            self._reply(answer, None, JournalError("the connection was refused"))
+        else:
+            try:
+                self._reply(answer, statement(), None)
+            except JournalError as error:
+                self._reply(answer, None, error)
+
+    def _reply(self, answer: Future, result: Any, error: JournalError | None) -> None:
+        if self._conditions.outages == 0 and self._happens(self._conditions.quality.lost_answers):
+            self._lose(answer)
+        else:
+            self._deliver(partial(answer.resume, result, error))
+
+    def _lose(self, answer: Future) -> None:
+        """Breaks the connection. Most often the process learns that before its time limit."""
+        if self._random.randrange(8):
+            self._deliver(lambda: answer.resume(error=JournalError("the connection was reset")))
+
+    def _deliver(self, action: Action) -> None:
+        def arrive() -> None:
+            if not self._conditions.cuts[self._owner.number]:
+                self._owner.run(action)
+
+        self._heap.after(self._random.randint(1, self._conditions.quality.delay_ms), arrive)
+
+    def _happens(self, chance: int) -> bool:
+        return chance > 0 and self._random.randrange(1000) < chance

@@ -1,0 +1,204 @@
+"""The kinds of faults of a cluster on a database. ``quorate.bench.verify.world.faults`` says how to write
+one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from random import Random
+from typing import Final, Protocol, cast
+
+from quorate.bench.verify.world.database.connection import Conditions, Quality
+from quorate.bench.verify.world.database.server import Server
+from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes
+from quorate.bench.verify.world.target import Details, Target
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import NodeId
+
+ASYNC_FAILOVER: Final = "async_failover"
+POINTS: Final = {
+    "committed": "a record has entered the journal, and its writer is not told",
+    "taken_over": "that record is a takeover",
+    "in_message": "it has a part of a message, and more must follow",
+    "copy_begun": "it begins a copy",
+    "in_copy": "a copy has begun, and is not whole",
+    "repairing": "it is sent again after a failover",
+}
+"""By name: the state in which the process dies."""
+
+
+class DatabaseTarget(Target, Protocol):
+    """A cluster on a database."""
+
+    @property
+    def server(self) -> Server:
+        """The database."""
+
+    @property
+    def conditions(self) -> Conditions:
+        """The way to it."""
+
+    @property
+    def active(self) -> NodeId | None:
+        """The process whose node runs. Of several, the one with the newest record."""
+
+    def terminate(self, node: NodeId) -> None:
+        """Sends TERM to the process."""
+
+    def start_again(self, node: NodeId) -> None:
+        """Starts the process, or waits with that until it has ended after TERM."""
+
+
+def _one_process(random: Random, nodes: Nodes) -> Details:
+    return {"node": random.choice(nodes)}
+
+
+def _nothing(random: Random, nodes: Nodes) -> Details:
+    return {}
+
+
+def _failpoint(random: Random, nodes: Nodes) -> Details:
+    return {"point": random.choice(sorted(POINTS)), "hits": random.choice((1, 1, 2, 5))}
+
+
+def _deposition(random: Random, nodes: Nodes) -> Details:
+    return {"after_ms": random.choice((1100, 1300, 2100, 2400))}
+
+
+def _slowness(random: Random, nodes: Nodes) -> Details:
+    return {"delay_ms": random.choice((20, 150, 700))}
+
+
+def _losses(random: Random, nodes: Nodes) -> Details:
+    return {name: random.choice((0, 10, 100, 300)) for name in ("lost_requests", "lost_answers", "late")}
+
+
+def _sync_failover(random: Random, nodes: Nodes) -> Details:
+    return {"stall_ms": random.choice((0, 20, 300)), "down_ms": random.choice((0, 100, 1500))}
+
+
+def _async_failover(random: Random, nodes: Nodes) -> Details:
+    return {**_sync_failover(random, nodes), "records": random.choice((1, 3, 20, 200))}
+
+
+def _stop(target: DatabaseTarget, details: Details) -> Course:
+    if target.is_up(details["node"]):
+        target.terminate(details["node"])
+        yield None
+        target.start_again(details["node"])
+
+
+def _die_there(target: DatabaseTarget, details: Details) -> Course:
+    """Only the writer passes the points, so all processes are armed."""
+    target.say(f"a process will die at {details['point']}, time {details['hits']}")
+    were_up = [node for node in target.nodes if target.is_up(node)]
+    for node in were_up:
+        target.arm(node, details["point"], details["hits"])
+    yield None
+    for node in were_up:
+        target.disarm(node)
+        if not target.is_up(node):
+            target.restart(node)
+
+
+def _cut_off(target: DatabaseTarget, details: Details) -> Course:
+    node, conditions = details["node"], target.conditions
+    target.say(f"node {node} is cut off from the database")
+    conditions.cuts[node] += 1
+    yield None
+    target.say(f"node {node} reaches the database again")
+    conditions.cuts[node] -= 1
+    held, conditions.held = conditions.held, []
+    for arrive in held:
+        arrive()
+
+
+def _depose(target: DatabaseTarget, details: Details) -> Course:
+    """The active process is cut off. At about the time of the takeover, new clients dial both nodes."""
+    if (node := target.active) is not None:
+        cut = _cut_off(target, {"node": node})
+        next(cut)
+        if (yield details["after_ms"]):
+            target.burst(12, 300)
+            yield None
+        next(cut, None)
+
+
+def _worsen(target: DatabaseTarget, details: Details) -> Course:
+    conditions, usual = target.conditions, Quality()
+    conditions.quality = replace(conditions.quality, **details)
+    target.say(f"statements have {conditions.quality}")
+    yield None
+    conditions.quality = replace(conditions.quality, **{name: getattr(usual, name) for name in details})
+    target.say(f"statements have {conditions.quality}")
+
+
+def _outage(target: DatabaseTarget, details: Details) -> Course:
+    target.say("the database is down")
+    target.conditions.outages += 1
+    yield details.get("down_ms")
+    target.say("the database is up")
+    target.conditions.outages -= 1
+
+
+def _stall(target: DatabaseTarget, details: Details) -> Course:
+    target.say("the replica stalls")
+    target.conditions.stalls += 1
+    yield None
+    target.say("the replica goes on")
+    target.conditions.stalls -= 1
+
+
+def _dump(target: DatabaseTarget, details: Details) -> Course:
+    """A dump takes no lock that the journal waits for. It sees one moment, which must have a whole copy."""
+    server = target.server
+    if server.rows:
+        target.say("a dump begins")
+        if server.since(server.head.base, 1)[0].seq != server.head.base:
+            raise InvariantViolation(f"a dump lacks record {server.head.base}, the first of the last copy")
+        yield None
+        target.say("the dump ends")
+
+
+def _fail_over(target: DatabaseTarget, details: Details) -> Course:
+    """The new primary lacks what was not replicated, and ``records`` before that. It has the last takeover,
+    unless a plan says ``loses_takeover``: the manual names that as a limit."""
+    server, goes_on = target.server, True
+    if details["stall_ms"]:
+        target.conditions.stalls += 1
+        goes_on = yield details["stall_ms"]
+        target.conditions.stalls -= 1
+    if server.rows:
+        last = max(server.replicated - details.get("records", 0), server.last_takeover)
+        if details.get("loses_takeover"):
+            last = max(server.last_takeover - 1, 1)
+        target.say(f"the database fails over, with {last} of {len(server.rows)} records")
+        server.fail_over(last)
+        if goes_on:
+            yield from _outage(target, details)
+
+
+def _kind(
+    draw: Callable[[Random, Nodes], Details], course: Callable[[DatabaseTarget, Details], Course],
+    times: int = 1,
+) -> Kind:
+    return Kind(draw, cast(Callable[[Target, Details], Course], course), times=times)
+
+
+DATABASE_KINDS: Final[dict[str, Kind]] = {
+    **{one: KINDS[one] for one in ("crash_all", "freeze", "clock", "clock_jump", "client", "burst")},
+    "crash": replace(KINDS["crash"], times=2),
+    "sleep": replace(KINDS["sleep"], times=5),
+    "stop": _kind(_one_process, _stop),
+    "failpoint": _kind(_failpoint, _die_there, times=2),
+    "cut_off": _kind(_one_process, _cut_off, times=3),
+    "depose": _kind(_deposition, _depose, times=5),
+    "slow_database": _kind(_slowness, _worsen),
+    "lost_statements": _kind(_losses, _worsen),
+    "stall_replica": _kind(_nothing, _stall),
+    "outage": _kind(_nothing, _outage),
+    "dump": _kind(_nothing, _dump, times=3),
+    "sync_failover": _kind(_sync_failover, _fail_over),
+    ASYNC_FAILOVER: _kind(_async_failover, _fail_over),
+}
+"""By name."""

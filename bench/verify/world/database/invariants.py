@@ -1,0 +1,240 @@
+"""Invariants of the journal and of the caches that are built from it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from functools import cached_property
+from itertools import chain, islice
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.world.database.server import Row, Server, contains
+from quorate.primitives.errors import InvariantViolation
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.follower import Caches, Follower
+from quorate.shards.storage.database.journal import JournalError, Look, Record, Report, finish
+from quorate.shards.storage.database.shipping import Cache
+from quorate.shards.storage.store.batch import FAMILIES
+from quorate.shards.storage.store.rocks import RocksStore
+
+IMAGES_KEPT: Final = 16
+
+
+class Image:
+    """Everything in a cache at one moment. A store has a row for each slot, so most images are never read:
+    their cursors keep the moment."""
+
+    def __init__(self, cache: Cache) -> None:
+        self.store: Final = cache.store
+        self._rows: Final[dict[str, Iterable[tuple[bytes, object]]]] = {
+            "notes": [(b"", bytes(cache.notes.data))], "identity": [(b"", cache.identity)],
+        }
+        for family, name in enumerate(FAMILIES):
+            rows = cache.store.rows(family, b"")
+            self._rows[name] = chain(list(islice(rows, 1)), rows)
+
+    @cached_property
+    def tables(self) -> dict[str, dict[bytes, object]]:
+        """The rows of each family, the notes and the identity. The store must still be open."""
+        return {name: dict(rows) for name, rows in self._rows.items()}
+
+
+class Commit(NamedTuple):
+    """What was true when a record entered the journal."""
+
+    record: Record
+    batches: int
+    """Batches in the whole messages of its writer, up to this record."""
+    lacked: Record | None
+    """An acknowledged record that the journal lacked."""
+
+
+class _Sums(NamedTuple):
+    batches: int
+    copied: int
+    """The bytes of the copy that began last."""
+    counted: int
+    """The bytes of all records, as if messages were not split. Tiny bodies would multiply them."""
+    takeovers: int
+
+
+class JournalChecks:
+    """Checks that the journal keeps what nodes rely on, and stays within its bound."""
+
+    def __init__(self, server: Server, turn_bytes: int, events: Counter[str]) -> None:
+        self._server: Final = server
+        self._turn_bytes: Final = turn_bytes
+        self._events: Final = events
+        self.acknowledged: Record | None = None
+        """The newest record that a node has taken for durable."""
+        self._sums: Final[dict[tuple[int, bytes], _Sums]] = {}
+        """By record, as of its commit."""
+        self._copy_bytes = 0
+        self._step_bytes = 0
+        """The largest copy and the largest step so far."""
+
+    def entered(self, record: Record) -> Commit:
+        """Checks the journal with its new last record."""
+        rows, acknowledged = self._server.rows, self.acknowledged
+        if record.seq != len(rows):
+            raise InvariantViolation(f"record {record.seq} enters behind record {len(rows) - 1}")
+        if (record.seq, record.writer) not in self._sums:
+            self._sums[record.seq, record.writer] = self._sum_up(record)
+        self._check_size()
+        lacked = None if acknowledged is None or contains(rows, acknowledged) else acknowledged
+        return Commit(record, self._sums_at(record.seq).batches, lacked)
+
+    def relies_on(self, who: str, commit: Commit | None, batches: int) -> None:
+        """A node starts, or learns of a sync. ``commit``: its process's last successful append. ``batches``:
+        how many batches since the takeover the node now takes for durable."""
+        if commit is None or commit.batches < batches:
+            had = 0 if commit is None else commit.batches
+            raise InvariantViolation(f"{who} takes {batches} batches for durable, but has committed {had}")
+        record, before = commit.record, self.acknowledged
+        if commit.lacked is not None:
+            raise InvariantViolation(
+                f"{who} serves from record {record.seq} of a journal that lacks the acknowledged record "
+                f"{commit.lacked.seq}"
+            )
+        if before is not None and self.history_of(before, record) is None:
+            raise InvariantViolation(
+                f"{who} serves from record {record.seq}, but record {before.seq} of another history was "
+                "acknowledged"
+            )
+        if before is None or record.seq > before.seq:
+            self.acknowledged = record
+
+    def history_of(self, *records: Record) -> list[Row] | None:
+        """The rows of the latest primary that had all these records."""
+        histories = (self._server.rows, *reversed(self._server.former))
+        return next((rows for rows in histories if all(contains(rows, one) for one in records)), None)
+
+    def _sums_at(self, seq: int) -> _Sums:
+        return self._sums[seq, self._server.rows[seq - 1].record.writer] if seq > 1 else _Sums(0, 0, 0, 0)
+
+    def _sum_up(self, record: Record) -> _Sums:
+        batches, copied, counted, takeovers = self._sums_at(record.seq - 1)
+        if record.writer != self._server.rows[-2].record.writer:
+            batches, takeovers = 0, takeovers + 1
+            self._events["takeovers"] += 1
+            self._events["unfinished messages"] += self._server.rows[-2].record.body.startswith(steps.MORE)
+        if record.turns:
+            copied = 0
+        message = self._message() if record.body.startswith(steps.LAST) else []
+        ends_copy = any(isinstance(step, steps.Copied) for step in message)
+        self._events["copies"] += ends_copy
+        if record.base != self._server.rows[-2].record.base and not ends_copy:
+            raise InvariantViolation(f"record {record.seq} names a copy that is not whole: {record.base}")
+        if message:
+            counted += steps.RECORD_BYTES
+            for step in message:
+                size = len(steps.encode(step))
+                counted += size
+                batches += isinstance(step, steps.Batch)
+                copied += size if isinstance(step, steps.Copy) else 0
+                self._step_bytes = max(self._step_bytes, size + steps.RECORD_BYTES)
+                self._copy_bytes = max(self._copy_bytes, copied)
+        return _Sums(batches, copied, counted, takeovers)
+
+    def _message(self) -> list[steps.Step]:
+        """The message that ends in the last record."""
+        rows, last = self._server.rows, self._server.head
+        bodies, at = [last.body], len(rows) - 2
+        while (one := rows[at].record).writer == last.writer and not one.body.startswith(steps.LAST):
+            bodies.append(one.body)
+            at -= 1
+        self._events["split messages"] += any(bodies[1:])
+        return steps.steps_of(bodies[::-1], last.seq)
+
+    def _check_size(self) -> None:
+        """The bound is that of the manual: two whole copies with the writes behind them, and one that is
+        under way. A takeover may interrupt a copy, which then takes its space, too."""
+        rows = self._server.rows
+        old, new = self._sums_at(rows[-1].first - 1), self._sums_at(len(rows))
+        cycles = 2 + new.takeovers - old.takeovers
+        cycle = 3 * self._copy_bytes + 3 * self._turn_bytes // 2 + 3 * self._step_bytes
+        bound = cycles * cycle + self._copy_bytes + 2 * self._step_bytes
+        if new.counted - old.counted > bound:
+            raise InvariantViolation(
+                f"the journal has {new.counted - old.counted} bytes, more than its bound of {bound} for "
+                f"copies of {self._copy_bytes}"
+            )
+
+
+class CacheChecks:
+    """Compares caches with the store of the writer, as that was at the same record."""
+
+    def __init__(self, server: Server, caches: Caches, events: Counter[str]) -> None:
+        """``caches``: where to build cold caches."""
+        self._server: Final = server
+        self._caches: Final = caches
+        self._events: Final = events
+        self._images: dict[tuple[int, bytes], Image] = {}
+
+    def written(self, record: Record, image: Image) -> None:
+        """Notes the writer's store as of a record."""
+        self._images[record.seq, record.writer] = image
+        if len(self._images) > IMAGES_KEPT:
+            del self._images[next(iter(self._images))]
+
+    def forget(self, store: RocksStore) -> None:
+        """Forgets the images of a store that closes."""
+        self._images = {key: image for key, image in self._images.items() if image.store is not store}
+
+    def check_warm(self, who: str, follower: Follower) -> bool:
+        """Checks a standby's cache. Returns False if the writer's store at its record is not known."""
+        last, cache = follower.last, follower.cache
+        if last is None or cache is None or not follower.is_whole:
+            return False
+        expected = self._images.get((last.seq, last.writer))
+        if expected is not None:
+            _compare(f"at record {last.seq} the cache of {who}", cache, expected)
+            self._events["warm caches compared"] += 1
+        return expected is not None
+
+    def check_cold(self, record: Record, expected: Image) -> bool:
+        """Builds a new cache as a new process would, and checks it. Returns False unless ``record`` is the
+        newest."""
+        head = self._server.head
+        if (head.seq, head.writer) != (record.seq, record.writer):
+            return False
+        follower = Follower(_Reader(self._server), self._caches)
+        try:
+            while finish(follower.follow(head)) and follower.last is not None:
+                pass
+        except JournalError as error:
+            raise InvariantViolation(f"at record {head.seq} no new process can start: {error}") from error
+        if follower.cache is None or not follower.is_whole:
+            raise InvariantViolation(f"at record {head.seq} a new process finds no whole copy")
+        _compare(f"at record {head.seq} a new cache", follower.cache, expected)
+        self._events["cold caches compared"] += 1
+        return True
+
+
+class _Reader:
+    """A journal that only reads, without delays."""
+
+    def __init__(self, server: Server) -> None:
+        self._server: Final = server
+
+    async def since(self, seq: int) -> list[Record]:
+        return self._server.since(seq)
+
+    async def look(self, report: Report | None = None, forget: object = ()) -> Look:
+        return self._server.look()
+
+    async def create(self, first: Record) -> None:
+        raise InvariantViolation("a follower creates a journal")
+
+    async def append(self, record: Record, former: bytes, timeline: int) -> None:
+        raise InvariantViolation("a follower appends a record")
+
+
+def _compare(what: str, cache: Cache, image: Image) -> None:
+    for (name, found), expected in zip(Image(cache).tables.items(), image.tables.values(), strict=True):
+        if found != expected:
+            key = min(key for key in found.keys() | expected.keys() if found.get(key) != expected.get(key))
+            raise InvariantViolation(
+                f"{what} differs from the writer's store: {name} {key.hex()} is {found.get(key)!r:.200}, not "
+                f"{expected.get(key)!r:.200}"
+            )

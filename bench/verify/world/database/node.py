@@ -1,0 +1,96 @@
+"""One run of the node in the active process: the real engine on the real shipping store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+from quorate.bench.verify.world.clock import Action, Clock, Heap
+from quorate.bench.verify.world.nodes import ROUNDS_A_MS_MAX, ClientEnd
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.replica.system.placement import Founding
+from quorate.shards.storage.database.shipping import ShippingStore
+from quorate.shards.storage.database.steps import NODE_NAME
+
+
+class ActiveNode:
+    """See :class:`quorate.bench.verify.world.wires.Server`. All processes run the node with the same id."""
+
+    def __init__(
+        self, *, heap: Heap, clock: Clock, random: Random, store: ShippingStore, settings: EngineSettings,
+        in_process: Callable[[Action], None], requested: Callable[[int], None],
+    ) -> None:
+        """``in_process`` runs an action unless the process is frozen or dead. ``requested`` gets the round of
+        each request for a sync."""
+        self.node: Final = NodeId(1)
+        self.levels: Final = OWN_LEVELS
+        self.boot_id: Final = random.randbytes(16)
+        self.clients: ClientEnd | None = None
+        self.alive = True
+        self.engine: Final = Engine(
+            node=self.node, boot_id=self.boot_id, store=store, clock=clock, random=random, settings=settings,
+            level_raised=store.raise_level,
+        )
+        self._heap: Final = heap
+        self._clock: Final = clock
+        self._store: Final = store
+        self._in_process: Final = in_process
+        self._requested: Final = requested
+        self._round_at: int | None = None
+        self._last_round_at = -1
+        self._rounds = 0
+        """Rounds in that millisecond."""
+
+    def start(self, address: str, groups: int) -> None:
+        """Loads the store, and founds the cluster unless that has it."""
+        own = NodeInfo(self.node, NODE_NAME, address, "", self._store.cache.identity.store_id)
+        self.engine.start()
+        self.engine.register(own, None)
+        self.engine.form(Founding((own,), groups, 1, level=LEVEL))
+        self.wake(0)
+
+    def run(self, action: Action) -> None:
+        self._in_process(lambda: action() if self.alive else None)
+
+    def wake(self, delay_ms: int) -> None:
+        at = self._heap.now_ms + delay_ms
+        if self._round_at is None or at < self._round_at:
+            self._round_at = at
+            self._heap.at(at, lambda: self.run(lambda: self._round_due(at)))
+
+    def synced(self, round_number: int) -> None:
+        """Tells the engine of a sync."""
+        self.engine.sync_done(round_number)
+        self.wake(0)
+
+    def _round_due(self, at: int) -> None:
+        if self._round_at != at:
+            return
+        self._round_at = None
+        self._rounds = self._rounds + 1 if at == self._last_round_at else 1
+        self._last_round_at = at
+        if self._rounds > ROUNDS_A_MS_MAX:
+            raise InvariantViolation("the engine runs round after round for nothing")
+        effects = self.engine.round(self._send)
+        self._send(effects)
+        if self.clients is not None:
+            for connection in effects.close:
+                self.clients.close_client(connection)
+        for alarm in effects.alarms:
+            raise InvariantViolation(alarm)
+        self.wake(self._clock.true_delay_ms(max(effects.wake_in_ms, 0)))
+
+    def _send(self, effects: Effects) -> None:
+        if effects.sync_round is not None:
+            self._requested(effects.sync_round)
+        if self.clients is not None:
+            for connection, frames in effects.clients.items():
+                self.clients.to_client(connection, frames)

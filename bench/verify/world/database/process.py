@@ -1,0 +1,298 @@
+"""One process: the real roles as a task on the event heap, in place of ``shards/node/on_database.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+from typing import Final
+
+from quorate.bench.verify.world.clock import Action, Clock, Heap, Trace
+from quorate.bench.verify.world.database.connection import Conditions, SimJournal
+from quorate.bench.verify.world.database.invariants import CacheChecks, Commit, Image, JournalChecks
+from quorate.bench.verify.world.database.node import ActiveNode
+from quorate.bench.verify.world.database.server import Server
+from quorate.bench.verify.world.tasks import Future, Task
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.storage.database.cache import CacheDirectory
+from quorate.shards.storage.database.journal import JournalError, Record
+from quorate.shards.storage.database.roles import ACTIVE, Roles, RoleSettings, Stopping, engine_settings
+from quorate.shards.storage.database.shipping import ShippingStore
+from quorate.shards.storage.store.rocks import RocksStore
+
+STOP_MS: Final = 1500
+"""How long a process that stops waits for the database."""
+STARTS_MS: Final = (*[5] * 6, *[50] * 6, *[300] * 3, 2500)
+"""A node takes up to one of these times to start."""
+IMAGE_MS: Final = 20
+"""The writer's store is noted at most this often, for comparisons with caches."""
+COMPARE_MS: Final = 5000
+"""Each standby's cache is compared at most this often. So is a new cache, and at each start of the node."""
+BALLAST_MS: Final = 50
+BALLAST_AT: Final = 4096
+"""A place behind the notes of all groups."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """What all processes of a run share."""
+
+    heap: Heap
+    trace: Trace
+    server: Server
+    conditions: Conditions
+    journal_checks: JournalChecks
+    cache_checks: CacheChecks
+    engine: EngineSettings
+    groups: int
+    ballast_bytes: int
+    """The active process ships a note of this size every ``BALLAST_MS``. It stands in for large values: even
+    an empty store has 600 KB, which the workloads alone would take minutes to outweigh."""
+    entered: Callable[[NodeId, Record], Commit]
+    node_started: Callable[[NodeId], None]
+    node_stopped: Callable[[NodeId], None]
+    ended: Callable[[NodeId], None]
+    """Called when a process has ended after TERM."""
+
+
+class SimProcess:
+    """See :class:`quorate.shards.storage.database.roles.Host`."""
+
+    def __init__(
+        self, number: NodeId, shared: Shared, settings: RoleSettings, clock: Clock, random: Random,
+        directory: CacheDirectory,
+    ) -> None:
+        self.number: Final = number
+        self.node: ActiveNode | None = None
+        self.alive = True
+        self.is_stopping = False
+        self.compare_ms = 0
+        """When a cache is next compared with the writer's store: its own, or as the writer a new one."""
+        self._who: Final = settings.name
+        self._shared: Final = shared
+        self._clock: Final = clock
+        self._random: Final = random
+        self._directory: Final = directory
+        self._journal: Final = SimJournal(
+            shared.heap, random, shared.server, shared.conditions, self, settings.takeover_ms,
+            partial(shared.entered, number),
+        )
+        self.roles: Final = Roles(self._journal, self, settings, clock, random, directory.seen)
+        self._life: Final = self.roles.run()
+        self._task: Final[Task[None]] = Task(self._life, self._ended)
+        self._frozen = False
+        self._backlog: list[Action] = []
+        self._pause = Future()
+        """What the roles have last waited for, other than the database."""
+        self._tenure: object | None = None
+        """Stands for the node from the request to start it until it has stopped."""
+        self._store: ShippingStore | None = None
+        self._first_round = 0
+        """The cache's last round at the takeover."""
+        self._requested: int | None = None
+        self._awaits_request = False
+        self._image: Image | None = None
+        """The store when the roles last took its steps."""
+        self._image_ms = 0
+        self._ballast_ms = 0
+        self._role = self.roles.role
+        self._failing_ms: tuple[int, int] | None = None
+        """The first and the last of the errors in a row."""
+
+    # --- The process --------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Starts the roles."""
+        self._task.start()
+
+    def run(self, action: Action) -> None:
+        """Runs an action in the process, or keeps it until a frozen process resumes."""
+        if self.alive and self._frozen:
+            self._backlog.append(action)
+        elif self.alive:
+            action()
+
+    def after(self, delay_ms: int, action: Action) -> None:
+        """The same after a delay by the process's clock."""
+        self._shared.heap.after(self._clock.true_delay_ms(delay_ms), partial(self.run, action))
+
+    def set_frozen(self, frozen: bool) -> None:
+        """Freezes the process, or resumes it; then it handles everything that came meanwhile, in order."""
+        self._frozen = frozen
+        if not frozen:
+            backlog, self._backlog = self._backlog, []
+            for action in backlog:
+                self.run(action)
+
+    def terminate(self) -> None:
+        """Handles TERM: stops the node, and tells the roles."""
+        if not self.is_stopping:
+            self.is_stopping = True
+            self._end_node()
+            self.after(STOP_MS, self._give_up)
+            self._pause.resume()
+
+    def _give_up(self) -> None:
+        self._journal.give_up()
+        if self.alive:
+            raise InvariantViolation(f"{self._who} still runs {STOP_MS} ms after TERM")
+
+    def kill(self) -> None:
+        """Ends the process at once."""
+        self.alive = False
+        self._end_node()
+        self._task.drop()
+        self._life.close()
+        self._forget_images()
+        self._directory.close()
+
+    def _ended(self, task: Task[None]) -> None:
+        if task.error is not None:
+            raise task.error
+        self._shared.ended(self.number)
+
+    # --- Statements ---------------------------------------------------------------------------------
+
+    def asks(self) -> None:
+        if self.node is not None and self._failing_ms is not None:
+            first_ms, last_ms = self._failing_ms
+            if last_ms - first_ms >= self.roles.settings.takeover_ms:
+                raise InvariantViolation(
+                    f"{self._who} keeps its clients after the database has failed for {last_ms - first_ms} ms"
+                )
+
+    def answered(self, error: JournalError | None) -> None:
+        if error is None:
+            self._failing_ms = None
+        else:
+            now_ms = self._clock.monotonic_ms()
+            self._failing_ms = now_ms if self._failing_ms is None else self._failing_ms[0], now_ms
+            self._shared.trace(self._who, f"a statement fails: {error}")
+
+    # --- The host of the roles ----------------------------------------------------------------------
+
+    def new_store(self) -> RocksStore:
+        self._shared.trace(self._who, "begins a new cache")
+        self._forget_images()
+        return self._directory.new_store()
+
+    async def sleep(self, duration_ms: int) -> None:
+        now_ms, checks = self._shared.heap.now_ms, self._shared.cache_checks
+        is_due = self.roles.role != ACTIVE and now_ms >= self.compare_ms
+        if is_due and checks.check_warm(self._who, self.roles.follower):
+            self.compare_ms = now_ms + COMPARE_MS
+        await self._wait(duration_ms)
+        if self.is_stopping:
+            raise Stopping
+
+    async def _wait(self, duration_ms: int) -> None:
+        if not self.is_stopping:
+            pause = self._pause = Future()
+            self.after(duration_ms, pause.resume)
+            await pause
+
+    def start_node(self, store: ShippingStore, cluster: bytes) -> None:
+        if store is not self._store:
+            self._store, self._first_round = store, store.last_round
+        self._rely_on(store.last_round)
+        self._check_written(Image(store.cache), is_due=True)
+        tenure = self._tenure = object()
+        self._requested = self._image = None
+        delay_ms = self._random.randint(0, self._random.choice(STARTS_MS))
+        self.after(delay_ms, partial(self._start_node, tenure, store, cluster))
+
+    def _start_node(self, tenure: object, store: ShippingStore, cluster: bytes) -> None:
+        shared = self._shared
+        if tenure is self._tenure and not self.is_stopping:
+            shared.trace(self._who, "starts the node")
+            settings = engine_settings(shared.engine, cluster)
+            self.node = ActiveNode(
+                heap=shared.heap, clock=self._clock, random=Random(self._random.getrandbits(64)), store=store,
+                settings=settings, in_process=self.run, requested=self._request,
+            )
+            self.node.start(self.roles.settings.address, shared.groups)
+            shared.node_started(self.number)
+
+    def _request(self, round_number: int) -> None:
+        self._requested = round_number
+        if self._awaits_request:
+            self._awaits_request = False
+            self.after(self._random.randint(0, 1), self._pause.resume)
+
+    async def wanted(self, timeout_ms: int) -> int | None:
+        if self._image is not None:  # The roles have committed all steps that they took.
+            self._check_written(self._image, is_due=self._shared.heap.now_ms >= self.compare_ms)
+            self._image = None
+        if self.is_stopping:
+            raise Stopping
+        if self._requested is None:
+            self._awaits_request = True
+            await self._wait(timeout_ms)
+            self._awaits_request = False
+        now_ms, ballast_bytes = self._shared.heap.now_ms, self._shared.ballast_bytes
+        if self._store is not None and self.node is not None:
+            if ballast_bytes and now_ms >= self._ballast_ms:
+                self._store.noted(BALLAST_AT, bytes([now_ms % 256]) * ballast_bytes)
+                self._ballast_ms = now_ms + BALLAST_MS
+            if now_ms >= self._image_ms:
+                self._image, self._image_ms = Image(self._store.cache), now_ms + IMAGE_MS
+        requested, self._requested = self._requested, None
+        return requested
+
+    def synced(self, round_number: int) -> None:
+        self._rely_on(round_number)
+        if self.node is not None:
+            self.node.synced(round_number)
+
+    def requested(self) -> int | None:
+        return self._requested
+
+    def proven(self, round_number: int) -> None:
+        self._rely_on(self._first_round)  # No batch needs to be durable, but the journal must be whole.
+        if self.node is not None:
+            self.node.engine.proven(round_number)
+            self.node.wake(0)
+
+    async def stop_node(self) -> None:
+        if self.alive and self._tenure is not None:
+            await self._wait(self._random.randint(0, 20))
+            self._end_node()
+
+    def _end_node(self) -> None:
+        node, self.node, self._tenure = self.node, None, None
+        if node is not None:
+            node.alive = False
+            self._shared.node_stopped(self.number)
+
+    def changed(self, event: str, is_problem: bool) -> None:
+        self._shared.trace(self._who, event)
+        if self._role == ACTIVE != self.roles.role:
+            self.compare_ms = 0  # Later records would soon overwrite what a deposed node has left behind.
+        self._role = self.roles.role
+        if self.roles.lost_writes:
+            raise InvariantViolation(f"{self._who}: {self.roles.lost_writes}")
+
+    def looked(self, seen: Record | None) -> None:
+        if seen is not None:
+            self._directory.note_seen(seen)
+
+    # --- Checks -------------------------------------------------------------------------------------
+
+    def _forget_images(self) -> None:
+        if self._store is not None:
+            self._shared.cache_checks.forget(self._store.cache.store)
+
+    def _rely_on(self, round_number: int) -> None:
+        batches = round_number - self._first_round
+        self._shared.journal_checks.relies_on(self._who, self._journal.commit, batches)
+
+    def _check_written(self, image: Image, *, is_due: bool) -> None:
+        """Notes the store as of the last commit. ``is_due``: whether to compare a new cache with it."""
+        commit, checks = self._journal.commit, self._shared.cache_checks
+        if commit is not None:
+            checks.written(commit.record, image)
+            if is_due and checks.check_cold(commit.record, image):
+                self.compare_ms = self._shared.heap.now_ms + COMPARE_MS

@@ -1,0 +1,131 @@
+"""A model of ``schema.sql`` on a primary with one replica. Each statement takes effect at one instant."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorate.bench.verify.world.clock import Heap
+from quorate.shards.storage.database.journal import JournalError, Look, NoJournal, Record, Report
+from quorate.shards.storage.database.steps import RECORD_BYTES
+
+SINCE_RECORDS: Final = 4000
+
+
+class Row(NamedTuple):
+    """A record, and the journal after its commit. A failover thus takes deletions back, too."""
+
+    record: Record
+    written_ms: int
+    first: int
+    """The oldest record that is not deleted."""
+    began: int
+    """The record with which the last copy began, whole or not."""
+    total: int
+    """The bytes of all records so far."""
+
+
+class _Stored(NamedTuple):
+    report: Report
+    written_ms: int
+    behind: int
+    """The newest record at that time."""
+
+
+class Server:
+    """The journal and the reports of one schema."""
+
+    def __init__(self, heap: Heap) -> None:
+        self._heap: Final = heap
+        self.rows: list[Row] = []
+        """Record ``n`` is at ``n - 1``, even if it is deleted."""
+        self.timeline = 1
+        self.replicated = 0
+        """The newest record that a synchronous replica has."""
+        self.former: Final[list[list[Row]]] = []
+        """The rows of former primaries that had more than their successors."""
+        self._reports: dict[bytes, _Stored] = {}
+
+    @property
+    def head(self) -> Record:
+        """The newest record."""
+        return self._newest().record
+
+    def _newest(self) -> Row:
+        if not self.rows:
+            raise NoJournal("the schema has no journal")
+        return self.rows[-1]
+
+    # --- Statements ---------------------------------------------------------------------------------
+
+    def create(self, first: Record) -> None:
+        """If another process was quicker, its journal stays."""
+        if not self.rows:
+            record = first._replace(timeline=self.timeline)
+            self.rows.append(Row(record, self._heap.now_ms, 1, 1, len(first.body) + RECORD_BYTES))
+            self.replicated = 1
+
+    def append(self, record: Record, former: bytes, timeline: int) -> None:
+        """``journal_append``, up to the wait for the replica."""
+        newest = self._newest()
+        if timeline != self.timeline:
+            raise JournalError("the database has failed over")
+        head = newest.record
+        if head.seq != record.seq - 1 or head.writer != former:
+            raise JournalError("the journal does not end with the record that this process expects")
+        first = max(newest.first, self._needed(record))
+        total = newest.total + len(record.body) + RECORD_BYTES
+        began = record.seq if record.turns else newest.began
+        self.rows.append(Row(record, self._heap.now_ms, first, began, total))
+
+    def _needed(self, record: Record) -> int:
+        """Where the whole copy before the last one begins. PostgreSQL takes several appends to delete all
+        that lies before it."""
+        return self.rows[record.base - 2].record.base if record.base > 1 else 0
+
+    def since(self, seq: int, count: int = SINCE_RECORDS) -> list[Record]:
+        """``journal_since``, with at most ``count`` records."""
+        start = max(seq, self._newest().first) - 1
+        records = (row.record for row in self.rows[start : start + count])
+        return [one._replace(body=one.body if one.seq > seq else b"", turns=False) for one in records]
+
+    def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+        """``journal_look``."""
+        newest, now_ms, rows = self._newest(), self._heap.now_ms, self.rows
+        if report is not None:
+            lag_ms = now_ms - rows[report.applied].written_ms if report.applied < len(rows) else 0
+            self._reports[report.id] = _Stored(report._replace(lag_ms=lag_ms), now_ms, len(rows))
+        for gone in forget:
+            self._reports.pop(gone, None)
+        size = newest.total - (rows[newest.first - 2].total if newest.first > 1 else 0)
+        return Look(
+            newest.record._replace(body=b"", turns=False), now_ms - newest.written_ms, self.timeline, False,
+            size, [one.report._replace(silent_ms=now_ms - one.written_ms) for one in self._reports.values()],
+        )
+
+    # --- Failovers ----------------------------------------------------------------------------------
+
+    @property
+    def last_takeover(self) -> int:
+        """The first record of the last writer."""
+        writer = self.head.writer
+        return next(row.record.seq for row in self.rows if row.record.writer == writer)
+
+    def fail_over(self, last: int) -> None:
+        """Promotes a replica that has everything up to record ``last``."""
+        self.timeline += 1
+        self.replicated = last
+        if last < len(self.rows):
+            self.former.append(self.rows)
+            self.rows = self.rows[:last]
+            self._reports = {key: one for key, one in self._reports.items() if one.behind < last}
+
+    def bring_back(self, rows: list[Row]) -> None:
+        """Makes the server primary again on which the last of these rows was written."""
+        self.rows, self.replicated, self.timeline = list(rows), len(rows), rows[-1].record.timeline
+        self._reports.clear()
+
+
+def contains(rows: Sequence[Row], record: Record) -> bool:
+    """Whether the rows have that record. Then they also have all that came before it."""
+    return record.seq <= len(rows) and rows[record.seq - 1].record.writer == record.writer

@@ -1,0 +1,70 @@
+"""A caller that uses many names, and holds some things for the whole run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from quorate.bench.verify.world.clients import SimClient
+from quorate.bench.verify.world.tasks import SimRuntime
+from quorate.primitives.errors import InvariantViolation, SessionLost
+from quorate.primitives.handles.holding import Held
+
+NAMES_A_HOLD: Final = 20
+AT_ONCE: Final = 100
+PAUSES_MS: Final = (0, 10, 100, 1000)
+"""Between two bunches of calls. So slots move while they are busy, and while they are idle."""
+
+
+class Keeper:
+    """Counts in ``names`` counters of its own, again and again, while it holds locks. With ``is_calm`` the
+    run has no faults, so no outcome may be unknown, and everything must be held to the end."""
+
+    def __init__(self, client: SimClient, runtime: SimRuntime, names: int, is_calm: bool) -> None:
+        self._client: Final = client
+        self._runtime: Final = runtime
+        self._is_calm: Final = is_calm
+        self._counts: Final = [0] * names
+        """The last value of each counter."""
+        self._unknown: Final = [0] * names
+        """The additions whose outcome is unknown."""
+        self._held: Final[list[Held]] = []
+
+    async def run(self, is_over: Callable[[], bool]) -> None:
+        """Calls until ``is_over``, and at least once for each name."""
+        runtime, names = self._runtime, len(self._counts)
+        await runtime.together([partial(self._hold, at) for at in range(0, names, NAMES_A_HOLD)])
+        await runtime.together([partial(self._count, at) for at in range(names)])
+        while not is_over():
+            chosen = runtime.random.sample(range(names), min(names, AT_ONCE))
+            await runtime.together([partial(self._count, at) for at in chosen])
+            await runtime.sleep_ms(runtime.random.choice(PAUSES_MS))
+        await runtime.together([partial(self._release, held) for held in self._held])
+
+    async def _hold(self, at: int) -> None:
+        client = self._client
+        name = f"kept/{client.number}/{at}"
+        try:
+            self._held.append(await client.lock(name).acquire())
+        except SessionLost:
+            if self._is_calm:
+                raise
+
+    async def _count(self, at: int) -> None:
+        name = f"counted/{self._client.number}/{at}"
+        try:
+            count = await self._client.counter(name).increment()
+        except SessionLost:
+            if self._is_calm:
+                raise
+            self._unknown[at] += 1
+            return
+        if not 0 < count - self._counts[at] <= 1 + self._unknown[at]:
+            raise InvariantViolation(f"{name} went from {self._counts[at]} to {count}")
+        self._unknown[at] -= count - self._counts[at] - 1
+        self._counts[at] = count
+
+    async def _release(self, held: Held) -> None:
+        if not await held.release() and self._is_calm:
+            raise InvariantViolation(f"{held!r} was lost in a run without faults")

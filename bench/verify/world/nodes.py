@@ -1,0 +1,334 @@
+"""One boot of a node: the real engine on a simulated disk, network and clock.
+
+The event heap takes the place of the trio driver. Events go into the engine's inbox. A round runs in the same
+millisecond or when the engine asked for it, and its effects are carried out in order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from random import Random
+from typing import Final, Protocol
+
+from xxhash import xxh3_64_intdigest
+
+from quorate.bench.verify.world.clock import Action, Clock, Heap, Seed, Trace
+from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
+from quorate.bench.verify.world.failpoints import Died, Failpoints
+from quorate.bench.verify.world.invariants import GroupChecks, SessionChecks, SlotChecks
+from quorate.bench.verify.world.network import Network
+from quorate.bench.verify.world.releases import Release
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.raftgroup.types import Membership, Message, MessageKind
+from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.wire import SECTION_HEADER_BYTES, SectionKind, decode_beats, decode_raft
+from quorate.shards.replica.system.levels import Levels
+
+_KIND_AT: Final = SECTION_HEADER_BYTES + 4
+_UNCHECKED: Final = (MessageKind.APPEND,)
+"""Not checked: their promises are covered by the leader's vote."""
+
+ROLES: Final = ("follower", "pre-candidate", "candidate", "leader")
+ROUNDS_A_MS_MAX: Final = 2000
+
+Change = tuple[int, int, int, int, int, int]
+
+
+class ClientEnd(Protocol):
+    """The connections of a node's clients."""
+
+    def to_client(self, connection: int, frames: Sequence[bytes]) -> None:
+        """Sends whole frames to a client."""
+
+    def close_client(self, connection: int) -> None:
+        """Closes the connection after everything sent has arrived."""
+
+
+class Ledgers:
+    """The invariant checks of all groups, over all nodes and boots."""
+
+    def __init__(self, disks: Mapping[NodeId, Disk]) -> None:
+        self._disks = disks
+        self.groups: dict[GroupId, GroupChecks] = {}
+        self.sessions: dict[GroupId, SessionChecks] = {}
+        self.slots: Final = SlotChecks()
+
+    def of(self, group: GroupId, unwritten: Membership | None = None) -> GroupChecks:
+        """The checks of a group. They begin when its first replica is created, which starts with the group's
+        first membership. That is ``unwritten`` if the replica's disk refuses writes."""
+        if group not in self.groups:
+            images = (disk.live for disk in self._disks.values())
+            written = (image.replicas[group].membership for image in images if group in image.replicas)
+            first = next(written, unwritten)
+            if first is None:
+                raise InvariantViolation(f"group {group} is used before it has a replica")
+            self.groups[group] = GroupChecks(group, self._disks.values(), first)
+            self.sessions[group] = SessionChecks(group)
+        return self.groups[group]
+
+
+class SimNode:
+    """One boot of a node."""
+
+    def __init__(
+        self, *, node: NodeId, boot: int, heap: Heap, trace: Trace, seed: Seed, disk: Disk, clock: Clock,
+        network: Network[bytes], ledgers: Ledgers, sync_ms: tuple[int, int], failed: SyncFailed,
+        settings: EngineSettings, failpoints: Failpoints, died: NodeDied,
+        releases: Mapping[NodeId, Levels],
+    ) -> None:
+        self.node: Final = node
+        self.boot_id: Final = seed.stream(f"boot/{node}/{boot}").randbytes(16)
+        self.disk: Final = disk
+        self.clients: ClientEnd | None = None
+        self.alive = True
+        self._frozen = False
+        self._backlog: list[Action] = []
+        """Actions that came while the process was frozen."""
+        self._heap = heap
+        self._trace = trace
+        self._clock = clock
+        self._network = network
+        self._ledgers = ledgers
+        self._who = f"n{node}"
+        self._seen: dict[GroupId, Change] = {}
+        self._ownership: dict[GroupId, tuple[int, ...]] = {}
+        """By group: the version of its owned slots, and the moves that have frozen some."""
+        self._round_at: int | None = None
+        self._last_round_at = -1
+        self._rounds = 0
+        """Rounds in that millisecond."""
+        self._failpoints = failpoints
+        self._died = died
+        self._releases = releases
+        self.levels: Final = releases[node]
+        """Those that its release knows."""
+        self._release: Final = Release(node, self.levels)
+        random: Random = seed.stream(f"engine/{node}/{boot}")
+        self.store = SimStore(disk, self._wrote, partial(self._passes, "before_write"))
+        self.syncer = SimSyncer(
+            heap, disk, seed.stream(f"sync/{node}/{boot}"), failed=lambda: failed(node),
+            done=lambda round_number: self.run(partial(self._on_synced, round_number)),
+            delay_ms=sync_ms,
+        )
+        self.engine = Engine(
+            node=node, boot_id=self.boot_id, store=self.store, clock=clock, random=random, settings=settings
+        )
+
+    def start(self, enter: Callable[[Engine], None]) -> None:
+        """Loads the disk's content, and has ``enter`` take the engine into its cluster."""
+        self._mortal(partial(self._start, enter))
+
+    def _start(self, enter: Callable[[Engine], None]) -> None:
+        self.engine.start()
+        enter(self.engine)
+        self.wake(0)
+
+    def stop(self) -> None:
+        """Ends the process."""
+        self.alive = False
+        self.syncer.stop()
+
+    def set_frozen(self, frozen: bool) -> None:
+        """Freezes the process, or resumes it; then it handles everything that came meanwhile, in order."""
+        self._frozen = frozen
+        if not frozen:
+            backlog, self._backlog = self._backlog, []
+            for action in backlog:
+                self.run(action)
+            self.wake(0)
+
+    def run(self, action: Action) -> None:
+        """Runs an action in the process, or keeps it until a frozen process resumes."""
+        if self._frozen:
+            self._backlog.append(action)
+        elif self.alive:
+            action()
+
+    def wake(self, delay_ms: int) -> None:
+        """Schedules a round within ``delay_ms`` of true time."""
+        at = self._heap.now_ms + delay_ms
+        if self.alive and (self._round_at is None or at < self._round_at):
+            self._round_at = at
+            self._heap.at(at, lambda: self._round_due(at))
+
+    # --- Peers --------------------------------------------------------------------------------------
+
+    def peer_up(self, node: NodeId, boot_id: bytes) -> None:
+        self.run(partial(self._met, node, boot_id, self._releases[node]))
+
+    def peer_down(self, node: NodeId) -> None:
+        self.run(partial(self._lost, node))
+
+    def receive(self, node: NodeId, sections: Sequence[bytes]) -> None:
+        self.run(partial(self._heard, node, sections))
+
+    def _met(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
+        self._trace(self._who, f"meets n{node}, boot {boot_id.hex()[:8]}")
+        self.engine.peer_up(node, boot_id, levels)
+        self.wake(0)
+
+    def _lost(self, node: NodeId) -> None:
+        self._trace(self._who, f"loses n{node}")
+        self.engine.peer_down(node)
+        self.wake(0)
+
+    def _heard(self, node: NodeId, sections: Sequence[bytes]) -> None:
+        payload = b"".join(sections)
+        self._trace(
+            self._who, f"hears n{node}: {len(sections)} sections, {xxh3_64_intdigest(payload):016x}"
+        )
+        if not self._release.is_newest:
+            self._release.check_sections(sections)
+        self.engine.peer_sections(node, payload)
+        self.wake(0)
+
+    # --- The round ----------------------------------------------------------------------------------
+
+    def _round_due(self, at: int) -> None:
+        if self.alive and self._round_at == at:
+            self._round_at = None
+            if self._frozen:
+                return
+            self._rounds = self._rounds + 1 if at == self._last_round_at else 1
+            self._last_round_at = at
+            if self._rounds > ROUNDS_A_MS_MAX:
+                raise InvariantViolation(f"node {self.node}'s engine runs round after round for nothing")
+            self._mortal(self._round)
+
+    def _round(self) -> None:
+        self._carry_out(self.engine.round(self._send))
+        self._check()
+
+    def _passes(self, point: str) -> None:
+        self._failpoints.passes(self.node, point)
+
+    def _mortal(self, action: Action) -> None:
+        """Runs an action during which the process may die at a failpoint."""
+        try:
+            action()
+        except Died as died:
+            self._died(self.node, str(died))
+
+    def _send(self, effects: Effects) -> None:
+        self._passes("before_send")
+        for node, sections in effects.peers.items():
+            ordered = [section for _, section in sorted(sections, key=lambda section: section[0])]
+            for section in ordered:
+                self._check_sent(section)
+            self._network.send(self, node, ordered)
+            self._passes("half_sent")
+        self._passes("before_sync")
+        if effects.sync_round is not None:
+            self.syncer.request(effects.sync_round)
+        if effects.clients:
+            self._passes("before_answers")
+        if self.clients is not None:
+            for connection, frames in effects.clients.items():
+                self.clients.to_client(connection, frames)
+
+    def _carry_out(self, effects: Effects) -> None:
+        self._send(effects)
+        if self.clients is not None:
+            for connection in effects.close:
+                self.clients.close_client(connection)
+        for alarm in effects.alarms:
+            raise InvariantViolation(f"n{self.node}: {alarm}")
+        self.wake(self._clock.true_delay_ms(max(effects.wake_in_ms, 0)))
+
+    def _on_synced(self, round_number: int) -> None:
+        self._mortal(partial(self._synced, round_number))
+
+    def _synced(self, round_number: int) -> None:
+        self._passes("synced")
+        self.engine.sync_done(round_number)
+        self.wake(0)
+
+    # --- Checks -------------------------------------------------------------------------------------
+
+    def _wrote(self, batch: SimBatch) -> None:
+        if not self._release.is_newest:
+            for _, entries, _ in batch.appends:
+                self._release.check_entries(entries)
+            for key, value in batch.rows():
+                if value is not None:
+                    self._release.check_row(key)
+        live = self.disk.live
+        for group, entries, _ in batch.appends:
+            if entries:
+                self._ledgers.of(group).wrote(live.log(group), entries)
+        for group, index, _ in batch.applies:
+            rows = live.state(group, live.replicas[group].epoch)
+            self._ledgers.of(group).flushed(index, rows.sum)
+        self._passes("after_write")
+        for point, is_there in (
+            ("vote_written", batch.hard_states), ("entries_written", batch.appends),
+            ("flush", batch.applies), ("log_cut", batch.cuts), ("snapshot_staged", batch.epochs),
+            ("snapshot_installed", batch.switches),
+        ):
+            if is_there:
+                self._passes(point)
+
+    def _check_sent(self, section: bytes) -> None:
+        if section[0] == SectionKind.RAFT and section[_KIND_AT] not in _UNCHECKED:
+            group, message = decode_raft(section[SECTION_HEADER_BYTES:])
+            self._promised(group, message)
+        elif section[0] == SectionKind.HEARTBEATS:
+            for group, message in decode_beats(section[SECTION_HEADER_BYTES:]):
+                self._promised(group, message)
+
+    def _promised(self, group: GroupId, message: Message) -> None:
+        self._ledgers.of(group).sent(
+            message, self.disk.durable, self.disk.live, settled=self.store.settled
+        )
+
+    def _check(self) -> None:
+        for group, driver in self.engine.groups.items():
+            replica = driver.replica
+            now = (
+                replica.term, replica.role, replica.commit, replica.applied, replica.last_index, replica.id,
+            )
+            before = self._seen.get(group)
+            if now != before:
+                self._check_group(group, driver, now, before)
+
+    def _check_group(self, group: GroupId, driver: GroupDriver, now: Change, before: Change | None) -> None:
+        replica = driver.replica
+        checks = self._ledgers.of(group, replica.membership)
+        if before is None or before[-1] != replica.id:
+            before = None
+            checks.started(replica.id)
+            self._ledgers.sessions[group].started(replica.id)
+        self._seen[group] = now
+        settled = self.store.settled
+        checks.observed(replica, self.disk.live.log(group), settled=settled)
+        applier = driver.applying.opened  # None: nothing was applied since the group's start.
+        if applier is not None and (before is None or before[3] != now[3]):
+            numbers = [number for number, _, _ in applier.sessions]
+            self._ledgers.sessions[group].observed(replica.id, replica.applied, numbers)
+            ownership = (replica.id, applier.ownership_version, *applier.frozen)
+            if self._ownership.get(group) != ownership:
+                self._ownership[group] = ownership
+                self._ledgers.slots.observed(group, replica.applied, applier.revision, applier.served)
+        term, role, commit, applied, last, _ = now
+        self._trace(
+            self._who, f"g{group} {ROLES[role]} term {term} last {last} commit {commit} applied {applied}"
+        )
+
+
+class SyncFailed(Protocol):
+    """Called when a sync failed."""
+
+    def __call__(self, node: NodeId) -> None:
+        """The node must stop."""
+
+
+class NodeDied(Protocol):
+    """Called when a process died at a failpoint."""
+
+    def __call__(self, node: NodeId, point: str) -> None:
+        """The node is down; its unsynced writes may be lost."""

@@ -1,0 +1,393 @@
+"""Changes a simulated cluster while it serves: nodes join, leave and are replaced, slots move between groups.
+
+It logs the same records in group 0 as an administrator's commands do, at a random node, and again until group
+0's state shows them. What a record asks for is up to the engines. In some runs the balancer is paused, and
+the operator places replicas itself: less wisely, so that more happens.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Mapping
+from random import Random
+from typing import Final, Protocol
+
+from quorate.bench.verify.world.clock import Heap
+from quorate.primitives.levels import LEVEL, LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.records import (
+    admit_record,
+    begin_move_record,
+    create_group_record,
+    delete_group_record,
+    forget_record,
+    level_record,
+    member_record,
+    place_record,
+    setting_record,
+)
+from quorate.shards.replica.system.state import (
+    SYSTEM_VOTERS_MAX,
+    ClusterState,
+    NodeState,
+    PlacedReplica,
+    ReplicaRole,
+    Setting,
+)
+
+LOOK_MS: Final = 100
+"""How often it compares group 0's state with what it wants."""
+NODES_MIN: Final = 3
+NODES_MAX: Final = 7
+GROUPS_MAX: Final = 5
+SLOTS_MAX: Final = 40
+"""The most slots without rows that a move takes."""
+SPARE_AFTER_S: Final = 2
+RETURNS_MAX: Final = 2
+"""How often nodes go back to the former release."""
+NEW: Final = ReplicaId(0)
+
+Work = Generator[bytes | None, ClusterState, None]
+"""Yields a record to log, or None to wait, and is sent the state some time later."""
+
+
+class Changeable(Protocol):
+    """What the operator needs of a cluster."""
+
+    @property
+    def state(self) -> ClusterState | None:
+        """The newest state of group 0 that a running node knows."""
+
+    def log(self, record: bytes, pick: int) -> None:
+        """Sends a record to group 0 through a running node. It may be lost."""
+
+    @property
+    def releases(self) -> Mapping[NodeId, Levels]:
+        """The levels that the release of each node knows."""
+
+    def install(self, node: NodeId, release: Levels) -> None:
+        """Installs a release on a node, and restarts the node if it runs."""
+
+    def upgrade(self) -> bytes | None:
+        """What ``quorate cluster upgrade`` logs, or None if it refuses."""
+
+    def slots_with_rows(self, group: GroupId) -> list[int]:
+        """The slots in which a replica of the group has rows."""
+
+    def add_node(self, node: NodeId, replica: ReplicaId) -> None:
+        """Starts a node with an empty disk, which group 0 has admitted."""
+
+    def stop_forgotten(self, state: ClusterState) -> None:
+        """Stops the nodes that the state no longer lists, as their peers would have them do."""
+
+    def retire_node(self, node: NodeId) -> None:
+        """Stops a node for good."""
+
+
+class Operator:
+    """Carries out one change after the other."""
+
+    def __init__(self, heap: Heap, cluster: Changeable, random: Random) -> None:
+        self._heap = heap
+        self._cluster = cluster
+        self._random = random
+        self._waiting: deque[tuple[str, Work]] = deque()
+        self._looks = False
+        self._stores = 0
+        self._version = 0
+        """Of the newest state that it has seen."""
+        self._is_balanced = random.random() < 0.5
+        """Whether the cluster's own balancer places replicas."""
+        self._lost: Final[set[NodeId]] = set()
+        """Nodes that lost their disks while the balancer was paused."""
+        self.done: Final[list[str]] = []
+        """The changes that were carried out."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether every change is carried out."""
+        return not self._waiting
+
+    def describe(self) -> str:
+        """The change under way, for people."""
+        return self._waiting[0][0] if self._waiting else "nothing"
+
+    def change(self, kind: str, pick: int) -> None:
+        """Adds a change to the queue of changes. ``pick`` chooses nodes, groups and slots."""
+        works: dict[str, Callable[[int], Work]] = {
+            "join": self._join, "leave": self._leave, "lose": self._lose, "move": self._move,
+            "new_group": self._new_group, "merge": self._merge, "upgrade": self._install,
+        }
+        if not self.done and not self._waiting:
+            self._add("prepare", self._prepare(pick))
+        self._add(kind, works[kind](pick))
+        if not self._looks:
+            self._looks = True
+            self._heap.after(LOOK_MS, self._look)
+
+    def _add(self, name: str, work: Work) -> None:
+        next(work)
+        self._waiting.append((name, work))
+
+    def _look(self) -> None:
+        state = self._cluster.state
+        # After crashes, the nodes that run may know only an older state for a while.
+        if state is not None and state.shard_map.version >= self._version:
+            self._version = state.shard_map.version
+            self._cluster.stop_forgotten(state)
+            name, work = self._waiting[0]
+            try:
+                record = work.send(state)
+            except StopIteration:
+                self.done.append(name)
+                self._waiting.popleft()
+            else:
+                if record is not None:
+                    self._cluster.log(record, self._random.randrange(1000))
+        self._looks = bool(self._waiting)
+        if self._looks:
+            self._heap.after(LOOK_MS, self._look)
+
+    # --- Nodes --------------------------------------------------------------------------------------
+
+    def _prepare(self, pick: int) -> Work:
+        """Makes changes possible."""
+        state = yield None
+        if state.level < LEVEL_OF_CHANGES and self._former():
+            yield from self._install(pick)
+            state = yield None
+        while state.level < LEVEL_OF_CHANGES:
+            state = yield level_record(LEVEL_OF_CHANGES)
+        while not self._is_balanced and not state.settings.get(Setting.PAUSED):
+            state = yield setting_record(Setting.PAUSED, True)
+
+    def _former(self) -> list[NodeId]:
+        """The nodes with a former release."""
+        return [node for node, release in self._cluster.releases.items() if release != OWN_LEVELS]
+
+    def _install(self, pick: int) -> Work:
+        """Installs today's release on one node after the other, of which some go back in between, and raises
+        the level. In between it tries to raise the level too early."""
+        state = yield None
+        returns = pick % (RETURNS_MAX + 1)
+        while former := self._former():
+            node = self._random.choice(former)
+            release = self._cluster.releases[node]
+            self._cluster.install(node, OWN_LEVELS)
+            for _ in range(self._random.choice((1, 5, 20))):
+                state = yield self._cluster.upgrade()
+            if returns and state.level < LEVEL:
+                returns -= 1
+                self._cluster.install(node, release)
+                state = yield None
+        while state.level < LEVEL:
+            state = yield self._cluster.upgrade()
+
+    def _join(self, pick: int) -> Work:
+        state = yield None
+        if len(state.members) < NODES_MAX:
+            yield from self._admit(state, pick)
+
+    def _leave(self, pick: int) -> Work:
+        state = yield None
+        nodes = _active(state)
+        if len(nodes) > NODES_MIN:
+            node = nodes[pick % len(nodes)]
+            yield from self._mark(state, node, NodeState.LEAVING)
+            if self._is_balanced and self._random.random() < 0.5:
+                yield from self._cancel_removal(node)
+                state = yield None
+                if node in state.members:
+                    return
+            yield from self._empty(node)
+            self._cluster.retire_node(node)
+
+    def _cancel_removal(self, node: NodeId) -> Work:
+        """Lets a leaving node stay after all. The cancellation may come too late, or cross the steps by which
+        the node leaves. Ends when the node either stays or is forgotten."""
+        state = yield None
+        for _ in range(self._random.choice((0, 3, 10, 30))):
+            state = yield None
+        while node in state.members:
+            member = state.members[node]
+            own = [one.role for one in state.placements[SYSTEM_GROUP] if one.node == node]
+            stays = bool(own) and own[0] != ReplicaRole.LEAVING
+            if member.state == NodeState.ACTIVE and stays:
+                return
+            if member.state == NodeState.LEAVING and stays:
+                state = yield member_record(member, member._replace(state=NodeState.ACTIVE))
+            else:
+                state = yield None
+
+    def _lose(self, pick: int) -> Work:
+        """A node loses its disk, and another one takes its place: by a command, or a spare by itself."""
+        state = yield None
+        nodes = [node for node in _active(state) if _can_spare(state, node)]
+        if not nodes:
+            return
+        node = nodes[pick % len(nodes)]
+        if self._is_balanced and self._random.random() < 0.5:
+            while state.settings.get(Setting.SPARE_AFTER) != SPARE_AFTER_S:
+                state = yield setting_record(Setting.SPARE_AFTER, SPARE_AFTER_S)
+            yield from self._admit(state, pick, NodeState.SPARE)
+            self._cluster.retire_node(node)
+            state = yield None
+            while node in state.members and state.members[node].state == NodeState.ACTIVE:
+                if all(member.state != NodeState.SPARE for member in state.members.values()):
+                    # The spare has taken over from another node, which was away for as long.
+                    yield from self._admit(state, pick, NodeState.SPARE)
+                state = yield None
+        else:
+            self._cluster.retire_node(node)
+            self._lost.add(node)
+            yield from self._admit(state, pick)
+            yield from self._mark(state, node, NodeState.LOST)
+        yield from self._empty(node)
+
+    def _admit(self, state: ClusterState, pick: int, wanted: int = NodeState.ACTIVE) -> Work:
+        """Adds a node, and gives it some of the replicas of others."""
+        self._stores += 1
+        name, store = f"j{self._stores}", b"joined %9d" % self._stores
+        node = None
+        while node is None:
+            state = yield admit_record(name, f"client-{name}:1", f"peer-{name}:1", store, wanted)
+            known = state.shard_map.nodes.values()
+            node = next((one.id for one in known if one.store_id == store), None)
+        replica = next(one.replica for one in state.placements[SYSTEM_GROUP] if one.node == node)
+        self._cluster.add_node(node, replica)
+        if self._is_balanced:
+            return
+        for group, placed in state.placements.items():
+            if group == SYSTEM_GROUP:
+                voters = sum(one.role == ReplicaRole.VOTER for one in placed)
+                if voters < SYSTEM_VOTERS_MAX:
+                    yield from self._replace(group, None, node)
+            elif self._random.random() < 0.5:
+                yield from self._replace(group, placed[pick % len(placed)].node, node)
+
+    def _mark(self, state: ClusterState, node: NodeId, wanted: int) -> Work:
+        while (member := state.members[node]).state != wanted:
+            state = yield member_record(member, member._replace(state=wanted))
+
+    def _empty(self, node: NodeId) -> Work:
+        """Gives the node's replicas to others, and has the cluster forget it. Group 0 comes last: without it
+        the node would not know what becomes of the groups that it leads."""
+        state = yield None
+        while self._is_balanced and node in state.members:
+            state = yield None
+        while node in state.members:
+            groups = sorted(
+                (group for group, placed in state.placements.items() if node in _nodes(placed)), reverse=True
+            )
+            for group in groups:
+                others = [
+                    other for other in _active(state)
+                    if group == SYSTEM_GROUP or other not in _nodes(state.placements[group])
+                ]
+                yield from self._replace(group, node, self._random.choice(others) if others else None)
+            state = yield None if groups else forget_record(node)
+
+    def _replace(self, group: GroupId, former: NodeId | None, following: NodeId | None) -> Work:
+        """Replaces one node of a group by another, and waits until the former replica is gone.
+
+        The balancer may have begun a change before it was paused. If the new replica's node is lost, that
+        change cannot end. Then, as the balancer would, this replaces the lost node instead of ``former``.
+        """
+        state = yield None
+        while group in state.placements:
+            placed = state.placements[group]
+            if any(one.role == ReplicaRole.LEAVING for one in placed):
+                newest = max(placed, key=_replica)
+                if newest.role != ReplicaRole.VOTER or newest.node not in self._lost:
+                    state = yield None
+                    continue
+                former = newest.node
+            wanted = [one for one in placed if one.node not in (former, following)]
+            if following is not None:
+                present = [one.replica for one in placed if one.node == following]
+                wanted.append(PlacedReplica(present[0] if present else NEW, following))
+            wanted += [one._replace(role=ReplicaRole.LEAVING) for one in placed if one.node == former]
+            if set(wanted) == set(placed):
+                return
+            state = yield place_record(group, placed, wanted)
+
+    # --- Slots --------------------------------------------------------------------------------------
+
+    def _move(self, pick: int) -> Work:
+        state = yield None
+        groups = _groups(state)
+        if len(groups) > 1:
+            source = groups[pick % len(groups)]
+            target = self._random.choice([group for group in groups if group != source])
+            yield from self._give(source, target, is_all=False)
+
+    def _new_group(self, pick: int) -> Work:
+        """Creates a group, and gives it slots of another one."""
+        state = yield None
+        groups, nodes = _groups(state), _active(state)
+        if len(groups) >= GROUPS_MAX:
+            return
+        chosen = self._random.sample(nodes, min(3, len(nodes)))
+        created = GroupId(state.next_group)
+        while state.next_group == created:
+            state = yield create_group_record(created, chosen)
+        yield from self._give(groups[pick % len(groups)], created, is_all=False)
+
+    def _merge(self, pick: int) -> Work:
+        """Gives all slots of a group to another one, and removes it."""
+        state = yield None
+        groups = _groups(state)
+        if len(groups) < 2:
+            return
+        source = groups[pick % len(groups)]
+        target = self._random.choice([group for group in groups if group != source])
+        yield from self._give(source, target, is_all=True)
+        state = yield None
+        while source in state.placements:
+            state = yield delete_group_record(source)
+
+    def _give(self, source: GroupId, target: GroupId, *, is_all: bool) -> Work:
+        """Moves slots, some of which have rows, and waits until they are moved."""
+        state = yield None
+        owned = [slot for slot, group in enumerate(state.shard_map.owners) if group == source]
+        if is_all:
+            slots = owned
+        else:
+            used = [slot for slot in self._cluster.slots_with_rows(source) if slot in set(owned)]
+            chosen = self._random.sample(used, self._random.randint(min(1, len(used)), len(used)))
+            rest = self._random.sample(owned, min(len(owned), self._random.randint(1, SLOTS_MAX)))
+            slots = sorted({*chosen, *rest})
+        if not slots:
+            return
+        move = state.next_move
+        while state.next_move == move:
+            state = yield begin_move_record(move, source, target, slots)
+        while move in state.moves:
+            state = yield None
+
+
+def _nodes(placed: Iterable[PlacedReplica]) -> list[NodeId]:
+    return [one.node for one in placed]
+
+
+def _replica(placed: PlacedReplica) -> ReplicaId:
+    return placed.replica
+
+
+def _active(state: ClusterState) -> list[NodeId]:
+    return [node for node, member in state.members.items() if member.state == NodeState.ACTIVE]
+
+
+def _groups(state: ClusterState) -> list[GroupId]:
+    """The data groups."""
+    return [group for group in state.placements if group != SYSTEM_GROUP]
+
+
+def _can_spare(state: ClusterState, node: NodeId) -> bool:
+    """Whether all data of a node is on a majority without it."""
+    return all(
+        sum(one.role == ReplicaRole.VOTER for one in placed) >= 3
+        for placed in state.placements.values() if node in _nodes(placed)
+    )

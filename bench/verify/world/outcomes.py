@@ -1,0 +1,175 @@
+"""Runs seeds, one after the other or in several processes, and reports their outcomes."""
+
+from __future__ import annotations
+
+import gc
+import multiprocessing
+import os
+import re
+import signal
+import threading
+import time
+import traceback
+from collections import Counter
+from collections.abc import Callable, Generator, Iterable, Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from quorate.bench.verify.checker.check import VIOLATION, check
+from quorate.bench.verify.checker.record import parse
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.world.nemesis import Plan
+from quorate.bench.verify.world.run import VIOLATIONS, World
+from quorate.bench.verify.world.setting import Setting
+
+SEARCH_S: Final = 0.5
+SEARCH_MB: Final = 512.0
+"""Limits of the checker for one run. Parts of the history that exceed them are counted as undecided."""
+AHEAD: Final = 3
+"""Seeds queued for each process."""
+NEW_OBJECTS: Final = 200_000
+"""The garbage collector runs after so many during a run: a run has many objects, and few are garbage."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The outcome of one seed."""
+
+    number: int
+    setting: Setting
+    plan: Plan
+    digest: str
+    """Of the trace."""
+    seconds: float
+    steps: int
+    simulated_ms: int
+    calls: Counter[str] = field(default_factory=Counter)
+    """By workload."""
+    faults: Counter[str] = field(default_factory=Counter)
+    """By kind, the faults that began."""
+    points: Counter[str] = field(default_factory=Counter)
+    """By failpoint, how often a process died there."""
+    judged: Counter[str] = field(default_factory=Counter)
+    """By verdict, the parts of the history: each is an object or a key."""
+    violation: str | None = None
+    """None: everything held."""
+    tail: tuple[str, ...] = ()
+    """The trace's last lines, after a violation."""
+    events: Counter[str] = field(default_factory=Counter)
+    """What happened to the journal of a database, such as takeovers and copies."""
+
+    @property
+    def sort(self) -> str:
+        """The violation without its numbers, to recognise runs that show the same bug."""
+        return re.sub(r"[\d\s'\[\](){}-]+", " ", (self.violation or "").partition("\n")[0])[:60]
+
+
+def play(
+    number: int, setting: Setting, *, echo: Callable[[str], None] | None = None, plan: Plan | None = None,
+    twice: bool = False, history: list[str] | None = None,
+) -> Outcome:
+    """Runs a seed and judges its history. ``twice``: runs it again; a different trace is a violation, too.
+    ``history`` receives the lines of the history."""
+    began = time.perf_counter()
+    lines: list[str] = [] if history is None else history
+    world = World(number, setting, echo, plan, lines.append)
+    with _rare_collections():
+        violation = _violation(world)
+    judged: Counter[str] = Counter()
+    if violation is None:
+        judged, wrong = search(lines)
+        violation = wrong and f"HistoryViolation: {wrong}"
+    if twice and violation is None:
+        again = World(number, setting, None, plan)
+        if _violation(again) is not None or again.trace.digest() != world.trace.digest():
+            violation = "two runs left different traces"
+    return Outcome(
+        number, setting, world.nemesis.plan, world.trace.digest(), time.perf_counter() - began,
+        world.heap.steps, world.heap.now_ms, world.calls_of, world.nemesis.begun,
+        world.cluster.failpoints.struck, judged, violation,
+        () if violation is None else tuple(world.trace.tail), world.cluster.events,
+    )
+
+
+def judge(number: int, setting: Setting) -> Outcome:
+    """Runs a seed and judges its history. Raises HistoryViolation if anything did not hold."""
+    outcome = play(number, setting)
+    if outcome.violation is not None:
+        raise HistoryViolation(outcome.violation)
+    return outcome
+
+
+def search(lines: Iterable[str]) -> tuple[Counter[str], str | None]:
+    """Judges a history: the number of parts by verdict, and the violation, if there is one."""
+    verdict = check(parse(lines), seconds=SEARCH_S, memory_mb=SEARCH_MB)
+    judged = Counter(one.outcome for one in verdict.judgements)
+    worst = verdict.worst()
+    if worst is None or worst.outcome != VIOLATION:
+        return judged, None
+    return judged, f"{worst.title}: {worst.reason}; {worst.blocked}"
+
+
+@contextmanager
+def _rare_collections() -> Iterator[None]:
+    former = gc.get_threshold()
+    gc.set_threshold(NEW_OBJECTS, *former[1:])
+    try:
+        yield
+    finally:
+        gc.set_threshold(*former)
+
+
+def _violation(world: World) -> str | None:
+    """Runs the world and returns the violation, if any. An unexpected error is one, too."""
+    try:
+        world.run()
+    except VIOLATIONS as violation:
+        return f"{type(violation).__name__}: {violation}"
+    except Exception as error:
+        at = traceback.extract_tb(error.__traceback__)[-1]
+        return f"{type(error).__name__} at {Path(at.filename).name}:{at.lineno}: {error}"
+    return None
+
+
+def play_many(
+    numbers: Iterable[int], setting_of: Callable[[int], Setting], *, jobs: int = 1, twice: bool = False
+) -> Generator[Outcome, None, None]:
+    """Runs many seeds, and yields each outcome as soon as it is there."""
+    if jobs == 1:
+        for number in numbers:
+            yield play(number, setting_of(number), twice=twice)
+        return
+    waiting = iter(numbers)
+    context = multiprocessing.get_context("spawn")
+    with ProcessPoolExecutor(jobs, mp_context=context, initializer=_prepare) as pool:
+        running: set[Future[Outcome]] = set()
+        try:
+            while True:
+                for number in islice(waiting, AHEAD * jobs - len(running)):
+                    running.add(pool.submit(partial(play, number, setting_of(number), twice=twice)))
+                if not running:
+                    return
+                done, running = wait(running, return_when=FIRST_COMPLETED)
+                for future in done:
+                    yield future.result()
+        finally:
+            pool.shutdown(wait=True, cancel_futures=True)
+
+
+def _prepare() -> None:
+    """Prepares a worker process: it ignores interrupts, which its parent handles, and ends with its
+    parent."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    threading.Thread(target=_end_with_parent, daemon=True).start()
+
+
+def _end_with_parent() -> None:
+    parent = multiprocessing.parent_process()
+    if parent is not None:
+        parent.join()
+        os._exit(1)

@@ -1,0 +1,279 @@
+"""The port that connects handles to the session core of a simulated client."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import TracebackType
+from typing import Any, Final, NoReturn, Protocol
+
+from quorate.bench.verify.world.tasks import Cancelled, Future
+from quorate.primitives.errors import Code, InvariantViolation, SessionLost
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import Cancellable, ReadLevel
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent, WatchPort
+from quorate.primitives.wire.ids import SlotId
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer
+from quorate.router.session.calls import Call
+from quorate.router.session.core import SessionCore
+from quorate.router.session.leases import SlotLease
+from quorate.router.session.streams import SessionWatch
+from quorate.router.slots import partition_of_key, slot_of_partition
+
+WITHDRAWAL_MS: Final = 1000
+"""How long the cancellation of a call waits for its withdrawal."""
+
+
+class Owner(Protocol):
+    """The client that owns the core."""
+
+    @property
+    def core(self) -> SessionCore:
+        """The session."""
+
+    def now_ms(self) -> int:
+        """The time of the client's clock."""
+
+    def touch(self) -> None:
+        """Schedules a poll of the core, because it was given something to do."""
+
+    def after(self, delay_ms: int, action: Any) -> None:
+        """Runs an action after a delay."""
+
+
+class SimLease:
+    """The lease that covers a partition, judged by the client's clock. It runs on when the client is paused.
+    """
+
+    __slots__ = ("_lease", "_owner")
+
+    def __init__(self, owner: Owner, lease: SlotLease) -> None:
+        self._owner = owner
+        self._lease = lease
+
+    @property
+    def state(self) -> str:
+        return self._lease.clock.state(self._owner.now_ms())
+
+    @property
+    def is_deleted(self) -> bool:
+        """Simulated clients are not told of deletions."""
+        return False
+
+    def remaining(self) -> float:
+        return self._lease.clock.remaining_ms(self._owner.now_ms()) / 1000
+
+    def guard(self, scope: Cancellable) -> NoReturn:
+        """Not available: blocks need an event loop."""
+        raise InvariantViolation("there are no cancel scopes in the simulated world")
+
+    def hold(self) -> None:
+        self._lease.hold()
+
+    def release(self) -> None:
+        self._lease.release()
+
+
+class SimWatch:
+    """The :class:`~quorate.primitives.handles.watch.WatchPort` of a simulated client. It ends with the
+    client's tasks."""
+
+    def __init__(self, owner: Owner, ref: Reference, **options: Any) -> None:
+        self._owner = owner
+        self._ref = ref
+        self._options = options
+        self._watch: SessionWatch | None = None
+
+    @property
+    def is_here(self) -> bool:
+        return True
+
+    @property
+    def existed(self) -> bool:
+        return self._watch is not None and self._watch.existed
+
+    @property
+    def position(self) -> Position | None:
+        return None if self._watch is None else self._watch.position
+
+    async def __aenter__(self) -> SimWatch:
+        owner = self._owner
+        watch = self._watch = owner.core.watches.begin(owner.now_ms(), self._ref, **self._options)
+        owner.touch()
+        try:
+            while not watch.is_live and watch.error is None:
+                await self._news(watch)
+            if not watch.is_live and watch.error is not None:
+                raise watch.error
+        except BaseException as error:
+            await self.__aexit__(type(error), error, None)
+            raise
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if self._watch is not None:
+            self._owner.core.watches.end(self._owner.now_ms(), self._watch)
+            self._owner.touch()
+
+    async def _news(self, watch: SessionWatch) -> None:
+        pause = watch.token = Future()
+        await pause
+
+    def pop(self) -> StreamEvent | None:
+        if self._watch is None:
+            raise InvariantViolation("events are taken from a watch that was not entered")
+        watches = self._owner.core.watches
+        event = watches.pop(self._watch)
+        if watches.has_work:
+            self._owner.touch()
+        return event
+
+    async def next(self) -> StreamEvent:
+        while (event := self.pop()) is None:
+            if self._watch is not None:
+                await self._news(self._watch)
+        return event
+
+
+class SimPort:
+    def __init__(self, owner: Owner) -> None:
+        self._owner = owner
+        self.gathering: Final = Gathering()
+
+    async def command(
+        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
+        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+    ) -> Answer:
+        if self.gathering.step is not None:
+            return await self.gathering.step.command(ref, op, args, body, deferred)
+        pause = Future()
+        owner = self._owner
+        call = owner.core.command(
+            owner.now_ms(), ref, op, args, body, key=key, partition=partition, deferred=deferred,
+            carry_on=carry_on,
+            token=pause,
+        )
+        return await self._answer(call, pause)
+
+    async def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Answer:
+        pause = Future()
+        call = self._owner.core.catalog.transact(self._owner.now_ms(), slot, body, grants=grants, token=pause)
+        return await self._answer(call, pause)
+
+    def forget(self, ref: Reference) -> None:
+        self._owner.core.catalog.forget(ref)
+
+    async def _answer(self, call: Call, pause: Future) -> Answer:
+        owner = self._owner
+        answer = await self._outcome(call, pause)
+        if answer is None:
+            raise InvariantViolation(f"{call} ended without an answer or an error")
+        if call.deferred and not owner.core.is_granted(owner.now_ms(), call):
+            raise SessionLost("the lease under which it was granted is lost")
+        return answer
+
+    async def query(
+        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
+        partition: int | None = None, read: ReadLevel | None = None,
+    ) -> Answer | None:
+        if self.gathering.step is not None:
+            return await self.gathering.step.query(ref, op, args, body)
+        pause = Future()
+        owner = self._owner
+        call = owner.core.query(
+            owner.now_ms(), ref, op, args, body, key=key, partition=partition, read=read, token=pause
+        )
+        return await self._outcome(call, pause)
+
+    def watch(
+        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
+        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> WatchPort:
+        return SimWatch(
+            self._owner, ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+
+    async def delete(self, ref: Reference) -> bool:
+        pause = Future()
+        core = self._owner.core
+        call = core.catalog.delete(self._owner.now_ms(), ref, token=pause)
+        answer = await self._outcome(call, pause)
+        core.catalog.forget(ref)
+        return answer is not None and answer.code == Code.OK
+
+    async def position(self, ref: Reference) -> Position | None:
+        return None if await self.partitions(ref) is None else self._owner.core.position(ref)
+
+    async def partitions(self, ref: Reference) -> int | None:
+        if self.gathering.step is not None:
+            return 0
+        pause = Future()
+        call = self._owner.core.resolve(self._owner.now_ms(), ref, token=pause)
+        return ref.spread if await self._outcome(call, pause) is not None else None
+
+    async def spread(
+        self, ref: Reference, keys: Sequence[bytes], *, create: bool = False
+    ) -> list[tuple[int, list[int]]] | None:
+        if self.gathering.step is not None:
+            return [(0, list(range(len(keys))))]
+        pause = Future()
+        core = self._owner.core
+        call = core.resolve(self._owner.now_ms(), ref, create=create, token=pause)
+        found_it = await self._outcome(call, pause) is not None
+        shard_map = core.shard_map
+        if not found_it or shard_map is None:
+            return None
+        found: dict[int, list[int]] = {}
+        for at, key in enumerate(keys):
+            number = partition_of_key(shard_map.salt, key, ref.spread) if ref.spread else 0
+            found.setdefault(number, []).append(at)
+        return sorted(found.items())
+
+    def clock_seconds(self) -> float:
+        return self._owner.now_ms() / 1000
+
+    def _session_seconds(self) -> float:
+        return self._owner.core.settings.timeout_ms / 1000
+
+    def _warn(self, text: str) -> None:
+        raise AssertionError(text)
+
+    def lease(self, ref: Reference, *, key: bytes = b"") -> SimLease:
+        shard_map = self._owner.core.shard_map
+        if shard_map is None or ref.primitive is None:
+            raise SessionLost("nothing is known of the primitive")
+        slot: SlotId = ref.primitive.slot
+        if ref.spread:
+            partition = partition_of_key(shard_map.salt, key, ref.spread)
+            slot = slot_of_partition(shard_map.salt, ref.primitive, partition)
+        lease = self._owner.core.slot_lease(slot)
+        if lease is None:
+            raise SessionLost("there is no registration with the group")
+        return SimLease(self._owner, lease)
+
+    async def _outcome(self, call: Call, pause: Future) -> Answer | None:
+        """Waits for the call; cancels it if the task is cancelled."""
+        self._owner.touch()
+        try:
+            await pause
+        except Cancelled:
+            await self._call_off(call)
+            raise
+        if call.error is not None:
+            raise call.error
+        return call.answer
+
+    async def _call_off(self, call: Call) -> None:
+        owner = self._owner
+        withdrawal = owner.core.cancel(owner.now_ms(), call)
+        owner.touch()
+        if withdrawal is not None and not withdrawal.done:
+            pause = Future()
+            withdrawal.token = pause
+            owner.after(WITHDRAWAL_MS, pause.resume)
+            await pause

@@ -1,0 +1,157 @@
+"""Checks that no simulated node is given anything that its release does not know.
+
+All simulated nodes run today's code. One that plays a former release only tells its peers so. Peers must then
+send it, and log for it, nothing but what that release knows. What is listed here belongs to a former level;
+everything else to the newest, so that an addition is checked without a change here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
+from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import (
+    LEVEL,
+    LEVEL_MIN,
+    LEVEL_OF_ACCESS,
+    LEVEL_OF_CHANGES,
+    LEVEL_OF_LARGE_KEY_SPACES,
+    LEVEL_OF_MACHINES,
+    LEVEL_OF_SUCCESSION,
+    LEVEL_OF_TRACES,
+    LEVEL_OF_WITHDRAWALS,
+)
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
+from quorate.primitives.wire.records import (
+    FIXED_REVISIONS,
+    Command,
+    CommandBatch,
+    EndSession,
+    FinishDeletion,
+    Fire,
+    Internal,
+    Kind,
+    Open,
+    Type,
+    decode_entry,
+    decode_record,
+    level_of_entry,
+)
+from quorate.raftgroup.types import Entry, EntryKind
+from quorate.shards.replica.messages.wire import SECTION_HEADER_BYTES, SectionKind
+from quorate.shards.replica.system import machine
+from quorate.shards.replica.system.levels import Levels
+from quorate.shards.replica.system.records import SYSTEM_ID, SystemOp
+
+_RECORDS: Final = dict.fromkeys(range(Kind.COMMAND, Kind.MOVE), LEVEL_MIN) | {
+    Kind.MOVE: LEVEL_OF_CHANGES, Kind.COMPARE: LEVEL_OF_MACHINES,
+}
+_SYSTEM_OPERATIONS: Final = {
+    SystemOp.FOUND: LEVEL_MIN, SystemOp.NODE: LEVEL_MIN,
+    **dict.fromkeys(range(SystemOp.ADMIT, SystemOp.RECOVER + 1), LEVEL_OF_CHANGES),
+    SystemOp.ACCESS: LEVEL_OF_ACCESS,
+}
+_SECTIONS: Final = {
+    **dict.fromkeys(range(SectionKind.RAFT, SectionKind.ADMIN_REPLY + 1), LEVEL_MIN),
+    SectionKind.REPORT_ASK: LEVEL_OF_CHANGES, SectionKind.REPORT: LEVEL_OF_CHANGES,
+    SectionKind.TRACES: LEVEL_OF_TRACES, SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
+}
+_TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
+    HOST_ID: {
+        **dict.fromkeys(range(HostTable.META, HostTable.HISTORY + 1), LEVEL_MIN),
+        **dict.fromkeys(range(HostTable.FROZEN, HostTable.CLAIMED + 1), LEVEL_OF_CHANGES),
+        HostTable.DIGEST: LEVEL_OF_MACHINES,
+    },
+    SYSTEM_ID: {
+        **dict.fromkeys(range(machine.CLUSTER, machine.SLOT_TABLE + 1), LEVEL_MIN),
+        **dict.fromkeys(range(machine.MEMBERS, machine.SETTINGS + 1), LEVEL_OF_CHANGES),
+        machine.ACCESS: LEVEL_OF_ACCESS,
+    },
+}
+"""The tables of a group's host and of group 0. Others belong to primitives, whose commands are checked."""
+
+
+class Release:
+    """What the release of one boot of a node knows."""
+
+    __slots__ = ("_levels", "_node", "is_newest")
+
+    def __init__(self, node: NodeId, levels: Levels) -> None:
+        self._node: Final = node
+        self._levels: Final = levels
+        self.is_newest: Final = levels.know(LEVEL)
+        """It knows everything, so nothing need be checked."""
+
+    def check_entries(self, entries: Iterable[Entry]) -> None:
+        """Checks entries that the node has stored."""
+        for entry in entries:
+            if entry.kind == EntryKind.MEMBERSHIP:
+                self._check(LEVEL_OF_CHANGES, "a change of members")
+            elif entry.kind == EntryKind.NORMAL:
+                self._check(level_of_entry(entry.data), "an entry that carries its level")
+                for data in decode_entry(entry.data)[1]:
+                    self._check(level_of_record(data), f"the record {decode_record(data)!r}")
+
+    def check_row(self, key: bytes) -> None:
+        """Checks a row that the node has stored."""
+        _, slot, revision, _, table = PREFIX.unpack_from(key)
+        tables = _TABLES.get((slot, revision))
+        if tables is not None:
+            self._check(tables.get(table, LEVEL), f"a row of table {table} of {(slot, revision)}")
+
+    def check_sections(self, sections: Sequence[bytes]) -> None:
+        """Checks sections that the node has received."""
+        for section in sections:
+            kind = section[0]
+            level = _SECTIONS.get(kind, LEVEL)
+            if kind == SectionKind.KEEPALIVE:
+                asked = unpack(section[SECTION_HEADER_BYTES:])[3]
+                if any(len(registration) > 2 for registration in asked):
+                    level = LEVEL_OF_CHANGES
+            self._check(level, f"a section of kind {kind}")
+
+    def _check(self, level: int, what: str) -> None:
+        if level > self._levels.highest:
+            raise InvariantViolation(
+                f"node {self._node} runs a release of level {self._levels.highest} and is given {what}, which"
+                f" needs level {level}"
+            )
+
+
+def level_of_record(data: bytes) -> int:
+    """The level that a node must know to apply the record."""
+    record = decode_record(data)
+    if isinstance(record, Command):
+        return _level_of_command(record.type, record.op, record.args)
+    if isinstance(record, CommandBatch):
+        return max(_level_of_command(record.type, record.op, args) for args in record.args)
+    if isinstance(record, Open):
+        return OPERATIONS[record.type].level
+    if isinstance(record, Fire) and record.served_ms >= 0:
+        return LEVEL_OF_LARGE_KEY_SPACES
+    if isinstance(record, Fire) and record.count & FIXED_REVISIONS:
+        return LEVEL_OF_MACHINES
+    if isinstance(record, FinishDeletion) and record.highest:
+        return LEVEL_OF_SUCCESSION
+    if isinstance(record, EndSession) and record.slot != GROUP_SLOT:
+        return LEVEL_OF_CHANGES
+    if isinstance(record, Internal) and record.type == Type.SYSTEM:
+        if record.op == SystemOp.LEVEL:
+            return int(record.args[0])
+        return _SYSTEM_OPERATIONS.get(record.op, LEVEL)
+    return _RECORDS.get(data[0], LEVEL)
+
+
+def _level_of_command(type: int, op: int, args: list[Any]) -> int:
+    described = OPERATIONS.get(type)
+    if described is None or op not in described.commands:
+        return LEVEL_MIN  # Every session has these.
+    level = max(described.level, described.commands[op].level_of(args))
+    if type == Type.CATALOG and op == CatalogOp.CREATE and isinstance(args[2], int):
+        level = max(level, OPERATIONS[args[2]].level)
+    return level

@@ -1,0 +1,375 @@
+"""Runs one seed: first faults, during which everything must be safe; then all is healed, and work must go
+on."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from quorate.bench.verify.checker.record import Recorder
+from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.recording import spoken
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.bench.verify.world.clients import SimClient
+from quorate.bench.verify.world.clock import Heap, Seed, Trace
+from quorate.bench.verify.world.cluster import Cluster
+from quorate.bench.verify.world.database.cluster import BALLASTS, DatabaseCluster, draw_roles
+from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER
+from quorate.bench.verify.world.faults import CHANGES, KINDS, MOVES, UPGRADE
+from quorate.bench.verify.world.keeping import Keeper
+from quorate.bench.verify.world.nemesis import QUIET_MS, Nemesis, Plan, draw_plan
+from quorate.bench.verify.world.setting import BACKENDS, POSTGRES, Setting, make_workload, repeat_command
+from quorate.bench.verify.world.target import Details, Fault
+from quorate.bench.verify.world.tasks import SimRuntime, Task
+from quorate.bench.verify.world.wires import Listener
+from quorate.primitives import errors
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.primitives.wire.ids import NodeId
+from quorate.raftgroup import types as raft
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+
+__all__ = ["VIOLATIONS", "Setting", "World", "make_workload", "repeat_command", "run_seed"]
+
+BURST_CALLERS_MAX: Final = 24
+"""The most callers that bursts may have at a time."""
+CHANGES_MAX: Final = 5
+"""The most lasting changes of a run."""
+CLIENTS_MAX: Final = 16
+"""With this many live clients, bursts use the existing ones."""
+VIOLATIONS: Final = (InvariantViolation, raft.InvariantViolation, HistoryViolation, errors.QuorateError)
+"""Errors by which a run reports a violation."""
+
+
+class World:
+    """One run. ``echo`` gets each line of the trace; ``plan`` replaces the faults that the seed draws;
+    ``history`` gets each line of the history, see ``quorate.bench.verify.checker.record``."""
+
+    def __init__(
+        self, number: int, setting: Setting, echo: Callable[[str], None] | None = None,
+        plan: Plan | None = None, history: Callable[[str], object] | None = None,
+    ) -> None:
+        self.setting: Final = setting
+        self.seed: Final = Seed(number)
+        self.heap: Final = Heap()
+        self.trace: Final = Trace(self.heap, echo)
+        self.cluster: Final = self._make_cluster()
+        self.workloads: Final = [make_workload(name) for name in setting.workloads]
+        write = history if echo is None or history is None else self._repeated_in_trace(history)
+        self._recorder = write and Recorder(write, lambda: self.heap.now_ms * 1000, seed=number)
+        self._recorded: Final = [workload.name for workload in self.workloads if workload.IS_RECORDED]
+        if plan is None:
+            plan = self._draw_plan()
+        self.nemesis: Final = Nemesis(self.heap, self.cluster, plan, BACKENDS[setting.backend])
+        self._is_calm: Final = bool(plan) and all(fault.kind in MOVES for fault in plan)
+        """Whether slots move and nothing fails. All keepalives arrive then, so no client may lose a lease."""
+        self.calls_of: Final[Counter[str]] = Counter()
+        """By workload, the number of completed calls."""
+        self.clients: list[SimClient] = []
+        self._listeners: dict[NodeId, Listener] = {}
+        self._made = 0
+        self._closing = False
+        self._open = 0
+        """The number of callers that have not ended."""
+        self._failure: BaseException | None = None
+        self._timeout_ms = self.seed.stream("timeout").choice(setting.sessions_ms)
+        self.cluster.started = self._node_started
+        self.cluster.stopped = self._node_stopped
+        self.cluster.client_disturbed = self._disturb_client
+        self.cluster.burst_began = self._burst
+        self._bursting = 0
+        """The number of callers that belong to bursts."""
+        self.trace("world", f"seed {number}, {setting}, sessions of {self._timeout_ms} ms")
+        self.trace("world", f"{len(plan)} faults are planned")
+
+    @property
+    def calls(self) -> int:
+        """The number of completed calls."""
+        return self.calls_of.total()
+
+    def run(self) -> None:
+        """Runs the seed; raises one of ``VIOLATIONS``."""
+        try:
+            self._run()
+        finally:
+            self.cluster.close()
+
+    def _run(self) -> None:
+        self._begin()
+        self._run_until(self.setting.fault_ms)
+        self._heal()
+        self._end_calls()
+        self._demand("changes of the cluster end", self.heap.now_ms + self.setting.heal_ms, self._is_changed)
+        # A leader takes a jump of its clock for a pause of its process, and extends all leases by it.
+        deadline = self.heap.now_ms + self.setting.heal_ms + max(self.cluster.jumped_ms.values())
+        self._finish(deadline)
+        for client in self.clients:
+            client.close()
+        self._demand("every session ends", deadline, self.cluster.has_no_sessions)
+        self._demand("replicas converge", deadline, self.cluster.has_converged)
+        self.cluster.check_end()
+        self.trace("world", f"done: {self.calls} calls\n{self.cluster.report()}")
+
+    def _repeated_in_trace(self, history: Callable[[str], object]) -> Callable[[str], object]:
+        """Writes the lines of the history, and repeats them in words in the trace."""
+
+        def write(line: str) -> None:
+            history(line)
+            said = spoken(line)
+            if said is not None:
+                self.trace.aside(*said)
+
+        return write
+
+    def _make_cluster(self) -> Cluster | DatabaseCluster:
+        setting = self.setting
+        machines = {"Tally": [1]} if "machine" in setting.workloads else {}
+        if setting.backend == POSTGRES:
+            return DatabaseCluster(
+                self.heap, self.trace, self.seed, processes=setting.nodes, groups=setting.groups,
+                settings=draw_roles(self.seed.stream("roles"), ASYNC_FAILOVER not in setting.faults),
+                ballast_bytes=self.seed.stream("ballast").choice(BALLASTS), machines=machines,
+            )
+        cluster = Cluster(
+            self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
+            replicas=setting.replicas, release=self._draw_release(), machines=machines,
+            ordering=setting.backend,
+        )
+        cluster.retired = self._node_retired
+        return cluster
+
+    def _draw_release(self) -> Levels:
+        """What the nodes know at first: with the fault ``upgrade`` they have a former release."""
+        if UPGRADE not in self.setting.faults:
+            return OWN_LEVELS
+        return Levels(LEVEL_MIN, self.seed.stream("releases").randrange(LEVEL_MIN, LEVEL))
+
+    def _draw_plan(self) -> Plan:
+        """The faults, and beside them a few lasting changes of the cluster."""
+        nodes, until_ms, kinds = self.cluster.nodes, self.setting.fault_ms, self.setting.faults
+        changes = [kind for kind in kinds if kind in CHANGES]
+        faults = [kind for kind in kinds if kind not in (*CHANGES, UPGRADE)]
+        known = BACKENDS[self.setting.backend]
+        plan = list(draw_plan(self.seed.stream("plan"), nodes, faults, until_ms, known))
+        if changes:
+            random = self.seed.stream("changes")
+            for _ in range(random.randint(1, CHANGES_MAX)):
+                kind = random.choice(changes)
+                at_ms = random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms))
+                plan.append(Fault(at_ms, kind, 0, KINDS[kind].draw(random, nodes)))
+        if UPGRADE in kinds:
+            random = self.seed.stream("upgrade")
+            plan.append(Fault(random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms)), UPGRADE, 0,
+                              KINDS[UPGRADE].draw(random, nodes)))
+        return tuple(sorted(plan, key=lambda fault: fault.at_ms))
+
+    # --- Phases -------------------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        random = self.seed.stream("start")
+        for node in self.cluster.nodes:
+            self.heap.at(random.randint(0, 300), partial(self._start_node, node))
+        for _ in range(self.setting.clients):
+            self.heap.at(random.randint(0, 1500), self._start_client)
+        if UPGRADE in self.setting.faults:
+            self.heap.at(0, self._start_early_user)
+        self.nemesis.start()
+
+    def _start_node(self, node: NodeId) -> None:
+        if not self.cluster.is_up(node):
+            self.cluster.restart(node)
+
+    def _heal(self) -> None:
+        self.trace("world", "everything is healed")
+        self._closing = True
+        self.cluster.begin_healing()
+        self.nemesis.heal()
+        self.cluster.network.heal()
+        for client in self.clients:
+            client.heal()
+
+    def _is_changed(self) -> bool:
+        return self.cluster.is_changed
+
+    def _end_calls(self) -> None:
+        """Waits for all calls. Many may be queued for one lock after a burst, so each has its own time
+        limit."""
+        while self._open:
+            deadline = self.heap.now_ms + self.setting.heal_ms
+            self._demand("a call that is open ends", deadline, partial(self._has_fewer_open, self._open))
+
+    def _has_fewer_open(self, count: int) -> bool:
+        return self._open < count
+
+    def _finish(self, deadline: int) -> None:
+        """Asks each workload to judge the outcome."""
+        client = self._new_client()
+        for at, workload in enumerate(self.workloads):
+            runtime = SimRuntime(self.heap, self.seed.stream(f"finish/{at}"), client)
+            self._run_task(client, workload.finish(client.openers, runtime))
+        self._demand("the outcome can be read", deadline, lambda: self._open == 0)
+
+    def _run_until(self, when_ms: int) -> None:
+        self.heap.run_until(when_ms, lambda: self._failure is not None)
+        if self._failure is not None:
+            raise self._failure
+
+    def _demand(self, what: str, deadline: int, holds: Callable[[], bool]) -> None:
+        while not holds():
+            if self.heap.now_ms >= deadline:
+                raise InvariantViolation(
+                    f"no progress within {self.setting.heal_ms} ms after healing: it is demanded that {what};"
+                    f" {self._open} calls are open\n{self.cluster.report()}\n{self._clients_report()}"
+                )
+            self._run_until(self.heap.now_ms + 20)
+
+    def _clients_report(self) -> str:
+        return "\n".join(client.report() for client in self.clients)
+
+    # --- Clients ------------------------------------------------------------------------------------
+
+    def _new_client(self) -> SimClient:
+        self._made += 1
+        needs_all = self.setting.backend == POSTGRES  # The shard map names no standbys.
+        client = SimClient(
+            number=self._made, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
+            listeners=self._listeners, timeout_ms=self._timeout_ms,
+            addresses=list(self.cluster.addresses) if needs_all else None,
+            history=None if self._recorder is None else (self._recorder, self._recorded),
+        )
+        client.may_lose_leases = not self._is_calm
+        self.clients.append(client)
+        return client
+
+    def _start_client(self) -> None:
+        if self._closing:
+            return
+        client = self._new_client()
+        for caller in range(self.setting.callers):
+            workload = self.workloads[(client.number + caller) % len(self.workloads)]
+            random = self.seed.stream(f"caller/{client.number}/{caller}")
+            runtime = SimRuntime(self.heap, random, client)
+            self._run_task(client, self._call(workload, client, runtime, f"c{client.number}.{caller}"))
+        if self.setting.names:
+            runtime = SimRuntime(self.heap, self.seed.stream(f"keeper/{client.number}"), client)
+            keeper = Keeper(client, runtime, self.setting.names, self._is_calm)
+            self._run_task(client, keeper.run(lambda: self._closing and self._is_changed()))
+
+    def _start_early_user(self) -> None:
+        """Starts a client that uses a new type. Nodes must refuse it until the cluster has their level."""
+        client = self._new_client()
+        runtime = SimRuntime(self.heap, self.seed.stream("early"), client)
+        self._run_task(client, self._use_new_type(client, runtime))
+
+    async def _use_new_type(self, client: SimClient, runtime: SimRuntime) -> None:
+        pool = client.semaphore("early", permits=1)
+        while not self._closing:
+            # Refused, or failed as calls may under faults.
+            with suppress(errors.QuorateError):
+                permit = await pool.try_acquire()
+                if permit is not None:
+                    await permit.release()
+            await runtime.sleep_ms(100)
+
+    async def _call(self, workload: Workload, client: SimClient, runtime: SimRuntime, who: str) -> None:
+        while not self._closing:
+            self.trace(who, f"calls {workload.NAME}")
+            await workload.call(client.openers, runtime)
+            self.calls_of[workload.NAME] += 1
+            self.trace(who, f"is done with {workload.NAME}")
+            await runtime.sleep_ms(runtime.random.choice((0, 1, 10, 100)))
+
+    def _run_task(self, client: SimClient, coroutine: Any) -> None:
+        self._open += 1
+        task: Task[None] = Task(coroutine, self._task_ended)
+        client.track(task, counted=True)
+        task.start()
+
+    def _task_ended(self, task: Task[Any]) -> None:
+        self._open -= 1
+        if task.error is not None and self._failure is None:
+            self._failure = task.error
+
+    def _burst(self, clients: int, length_ms: int) -> None:
+        """Adds callers for a while, on new clients as long as there are few."""
+        if self._closing:
+            return
+        self.trace("fault", f"{clients} more callers for {length_ms} ms")
+        alive = [client for client in self.clients if client.alive]
+        for at in range(min(clients, BURST_CALLERS_MAX - self._bursting)):
+            if len(alive) < CLIENTS_MAX:
+                alive.append(self._new_client())
+                client = alive[-1]
+            else:
+                client = alive[at % len(alive)]
+            self._bursting += 1
+            who = f"c{client.number}.b{self._bursting}"
+            runtime = SimRuntime(self.heap, self.seed.stream(f"burst/{self.heap.now_ms}/{at}"), client)
+            workload = self.workloads[at % len(self.workloads)]
+            until_ms = self.heap.now_ms + length_ms
+            self._run_task(client, self._call_fast(workload, client, runtime, who, until_ms))
+            self.heap.at(until_ms, self._burst_ended)
+
+    def _burst_ended(self) -> None:
+        self._bursting -= 1
+
+    async def _call_fast(
+        self, workload: Workload, client: SimClient, runtime: SimRuntime, who: str, until_ms: int
+    ) -> None:
+        while not self._closing and self.heap.now_ms < until_ms:
+            self.trace(who, f"calls {workload.NAME}")
+            await workload.call(client.openers, runtime)
+            self.calls_of[workload.NAME] += 1
+            await runtime.sleep_ms(1)
+
+    def _disturb_client(self, details: Details) -> None:
+        alive = [client for client in self.clients if client.alive]
+        if not alive or self._closing:
+            return
+        client = alive[details["pick"] % len(alive)]
+        kind, length_ms = details["how"], details["length_ms"]
+        self.trace("fault", f"client {client.number}: {kind}")
+        if kind == "pause":
+            client.pause(length_ms)
+        elif kind == "drop":
+            client.drop_one(details["pick"])
+        elif kind == "disconnect":
+            client.disconnect()
+        elif kind == "isolate":
+            client.isolate(length_ms)
+        else:
+            self._end_client(client)
+            self.heap.after(length_ms, self._start_client)
+
+    def _end_client(self, client: SimClient) -> None:
+        """Kills a client's process."""
+        self._open -= client.die()
+        for workload in self.workloads:
+            workload.died(client.openers)
+
+    def _node_started(self, node: NodeId) -> None:
+        self._listeners[node] = self.cluster.listener(node)
+
+    def _node_stopped(self, node: NodeId) -> None:
+        self._listeners.pop(node).close()
+
+    def _node_retired(self, node: NodeId) -> None:
+        """Does what users do with clients that can reach no node any more: starts them again with other
+        addresses."""
+        for client in [client for client in self.clients if client.alive and client.is_stranded]:
+            self.trace("world", f"client {client.number} knows only nodes that are gone: another starts")
+            self._end_client(client)
+            self._start_client()
+
+
+def run_seed(
+    number: int, setting: Setting | None = None, echo: Callable[[str], None] | None = None,
+    plan: Plan | None = None,
+) -> World:
+    """Runs a seed. Raises one of ``VIOLATIONS`` if something does not hold."""
+    world = World(number, setting if setting is not None else Setting(), echo, plan)
+    world.run()
+    return world

@@ -1,0 +1,173 @@
+"""The settings of a run, drawn by its seed or given, and the command that repeats it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, field, fields, replace
+from typing import Any, ClassVar, Final
+
+from quorate.bench.verify.workloads.catalog import WORKLOADS
+from quorate.bench.verify.workloads.workload import Workload
+from quorate.bench.verify.world.clock import Seed
+from quorate.bench.verify.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS
+from quorate.bench.verify.world.faults import CHANGES, KINDS, UPGRADE, USUAL, Kind
+from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
+
+POSTGRES: Final = "postgres"
+BACKENDS: Final[Mapping[str, Mapping[str, Kind]]] = {
+    RAFT: KINDS, NOPAXOS: {name: kind for name, kind in KINDS.items() if name != UPGRADE},
+    POSTGRES: DATABASE_KINDS,
+}
+"""The kinds of faults of each back end."""
+TIMED: Final = frozenset({
+    "lock", "election", "key", "presence", "reads", "semaphore", "read_write_lock", "group", "barrier",
+    "kv-lease", "etcd-lease",
+})
+"""Workloads whose checks rely on clocks. They cannot run with clocks that jump."""
+EVER_KNOWN: Final = frozenset({
+    "bounded", "conditions", "counter", "election", "key", "list", "lock", "names", "presence", "queue",
+    "reads", "register", "set", "together", "value", "watch", "watch-log", "watch-log-pinned",
+})
+"""Workloads that hold with every release. Only they run where nodes begin with a former one."""
+SIZES: Final = {
+    "nodes": (1, 9), "groups": (1, 64), "replicas": (1, 9), "clients": (0, 100), "callers": (0, 100),
+    "names": (0, 20_000), "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
+}
+"""The lowest and highest value of each number."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """The settings of a run. The same seed with the same settings gives the same run."""
+
+    nodes: int = 3
+    groups: int = 2
+    """Data groups."""
+    replicas: int = 3
+    clients: int = 3
+    callers: int = 2
+    """Of each client. Each caller runs one workload."""
+    names: int = 0
+    """Counters that each client uses besides, while it holds a lock for every twentieth."""
+    workloads: tuple[str, ...] = ("counter", "register", "lock")
+    fault_ms: int = 8000
+    heal_ms: int = 60_000
+    """The simulated time after healing within which everything must complete."""
+    sessions_ms: tuple[int, ...] = (1000, 2000, 5000)
+    """Session timeouts; each run draws one."""
+    faults: tuple[str, ...] = USUAL
+    """Kinds of faults; each seed draws its own mix."""
+    backend: str = field(default=RAFT, repr=False)
+    """What keeps the data. With ``postgres``, ``nodes`` counts processes. A trace begins with the other
+    fields."""
+    FAULTS: ClassVar[Collection[str]] = KINDS.keys()
+    """All kinds that there are with Raft."""
+
+    @classmethod
+    def draw(cls, number: int, backend: str = RAFT) -> Setting:
+        """The settings that the seed draws: any workloads, and faults that they tolerate."""
+        random = Seed(number).stream("setting")
+        nodes = random.choice((3, 3, 5))
+        drawn = sorted(name for name, workload in WORKLOADS.items() if workload.IS_DRAWN)
+        workloads = tuple(sorted(random.sample(drawn, random.choice((1, 2, 3, 5)))))
+        faults = set(USUAL) | {"transfer"}
+        if random.random() < 0.5 and not TIMED.intersection(workloads):
+            faults.add("clock_jump")
+        if Seed(number).stream("changing").random() < 0.4:
+            faults.update(CHANGES)
+        if EVER_KNOWN.issuperset(workloads) and Seed(number).stream("releases").random() < 0.3:
+            faults.add(UPGRADE)
+        setting = cls(
+            nodes=nodes, groups=random.choice((1, 2, 3)), replicas=random.choice((3, nodes)),
+            clients=random.randint(2, 5), callers=random.choice((1, 2, 3)), workloads=workloads,
+            fault_ms=random.choice((3000, 8000)), faults=tuple(sorted(faults)),
+        )
+        if backend == RAFT:
+            return setting
+        if backend == NOPAXOS:  # No former release knows it.
+            return replace(setting, backend=backend, faults=tuple(sorted(faults - {UPGRADE})))
+        # Takeovers take seconds. Without asynchronous failovers, the processes are told that none loses data.
+        left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())
+        return replace(
+            setting, backend=backend, nodes=random.choice((2, 3)), replicas=1,
+            heal_ms=300_000,  # Bursts can fill a queue that one client takes minutes to read.
+            fault_ms=random.choice((6000, 12_000)), faults=tuple(sorted(DATABASE_KINDS.keys() - left_out)),
+        )
+
+    def as_plain(self) -> dict[str, Any]:
+        """The settings as a seed file has them."""
+        plain = {name: list(v) if isinstance(v, tuple) else v for name, v in asdict(self).items()}
+        if self.backend == RAFT:
+            del plain["backend"]
+        return plain
+
+    @classmethod
+    def of_plain(cls, plain: Mapping[str, Any]) -> Setting:
+        """The inverse of :meth:`as_plain`; missing settings get their defaults. Raises ValueError."""
+        known = {one.name for one in fields(cls)}
+        if unknown := sorted(set(plain) - known):
+            raise ValueError(f"unknown setting {unknown[0]!r}")
+        values: dict[str, Any] = {
+            name: tuple(value) if isinstance(value, list) else value for name, value in plain.items()
+        }
+        setting = cls(**values)
+        setting.check()
+        return setting
+
+    def check(self) -> None:
+        """Raises ValueError for a value that makes no sense."""
+        for name, (least, most) in SIZES.items():
+            value = getattr(self, name)
+            if type(value) is not int or not least <= value <= most:
+                raise ValueError(f"{name.replace('_', '-')} is {least} to {most}, not {value!r}")
+        if self.backend not in BACKENDS:
+            raise ValueError(f"unknown backend {self.backend!r}: one of {', '.join(sorted(BACKENDS))}")
+        if self.backend == POSTGRES and self.replicas != 1:
+            raise ValueError(f"with the backend {POSTGRES} a group has 1 replica, not {self.replicas}")
+        kinds = self.FAULTS if self.backend == RAFT else BACKENDS[self.backend]
+        for name, allowed in (("workloads", WORKLOADS), ("faults", kinds)):
+            for one in getattr(self, name):
+                if one not in allowed:
+                    known = ", ".join(sorted(allowed))
+                    raise ValueError(f"unknown {name[:-1]} {one!r}: one of {known}")
+        if not self.workloads:
+            raise ValueError("at least one workload is needed")
+        if UPGRADE in self.faults and not EVER_KNOWN.issuperset(self.workloads):
+            new = ", ".join(sorted({*self.workloads} - EVER_KNOWN))
+            raise ValueError(f"the fault {UPGRADE} begins with a release that does not know {new}")
+        if self.replicas > self.nodes:
+            raise ValueError(f"{self.replicas} replicas do not fit on {self.nodes} nodes")
+        if self.nodes < 2 and self.faults and self.backend != POSTGRES:
+            raise ValueError("faults need at least two nodes")
+        if not self.sessions_ms or min(self.sessions_ms) < 100:
+            raise ValueError("session timeouts are at least 100 ms")
+
+
+def tolerated(faults: Collection[str], workloads: Collection[str]) -> tuple[str, ...]:
+    """The faults under which these workloads can run."""
+    excluded = {"clock_jump"} if TIMED.intersection(workloads) else set()
+    if not EVER_KNOWN.issuperset(workloads):
+        excluded.add(UPGRADE)
+    return tuple(fault for fault in faults if fault not in excluded)
+
+
+def make_workload(name: str) -> Workload:
+    """A new workload. Raises KeyError for an unknown name."""
+    return WORKLOADS[name]()
+
+
+def options(setting: Setting, default: Setting) -> str:
+    """The command line options by which ``setting`` differs from ``default``, each after a space."""
+    found = ""
+    for one in fields(Setting):
+        value = getattr(setting, one.name)
+        if value != getattr(default, one.name):
+            text = value if isinstance(value, int | str) else ",".join(map(str, value)) or "none"
+            found += f" --{one.name.replace('_', '-')} {text}"
+    return found
+
+
+def repeat_command(number: int, setting: Setting) -> str:
+    """The command that repeats a run: the seed, and settings that differ from those that it draws."""
+    drawn = replace(Setting.draw(number, setting.backend), backend=RAFT)
+    return f"quorate simulate --seed {number}{options(setting, drawn)}"

@@ -1,0 +1,35 @@
+"""Shrinks a plan of faults that shows a bug, by delta debugging."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from quorate.bench.verify.world.nemesis import Plan
+from quorate.bench.verify.world.target import Fault
+
+TRIES_MAX: Final = 500
+
+
+def shrink(plan: Plan, fails: Callable[[Plan], bool], *, tries_max: int = TRIES_MAX) -> Plan:
+    """The smallest part of ``plan`` found for which ``fails`` still holds: without any one of its faults it
+    does not, unless ``tries_max`` calls were too few to find out."""
+    kept: Sequence[Fault] = plan
+    tries, parts = 0, 2
+    if not kept or fails(()):
+        return ()
+    while len(kept) > 1 and tries < tries_max:
+        size = -(-len(kept) // parts)
+        for at in range(0, len(kept), size):
+            rest = (*kept[:at], *kept[at + size :])
+            tries += 1
+            if tries > tries_max:
+                break
+            if rest and fails(rest):
+                kept, parts = rest, max(parts - 1, 2)
+                break
+        else:
+            if size == 1:
+                break
+            parts = min(parts * 2, len(kept))
+    return tuple(kept)

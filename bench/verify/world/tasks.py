@@ -1,0 +1,182 @@
+"""Runs coroutines on the event heap, so that callers use the same handles as on trio, without an event loop.
+
+A coroutine awaits a :class:`Future` until that is resumed. Cancelling it raises :class:`Cancelled` there, and
+it may clean up before it ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from random import Random
+from typing import Any, Generic, Protocol, TypeVar
+
+from quorate.bench.verify.workloads.runtime import TimeLimit
+from quorate.bench.verify.world.clock import Heap
+from quorate.primitives.errors import InvariantViolation
+
+T = TypeVar("T")
+
+
+class Cancelled(BaseException):
+    """The task was cancelled."""
+
+
+class Future:
+    """A future: a task awaits it, and it is resumed with a value or an error. Only the first :meth:`resume`
+    counts, and it may come before the task awaits."""
+
+    __slots__ = ("_error", "_resumed", "_task", "_value")
+
+    def __init__(self) -> None:
+        self._task: Task[Any] | None = None
+        self._resumed = False
+        self._value: Any = None
+        self._error: BaseException | None = None
+
+    def resume(self, value: Any = None, error: BaseException | None = None) -> None:
+        """Resumes the task with ``value``, or raises ``error`` in it."""
+        if self._resumed:
+            return
+        self._resumed = True
+        self._value, self._error = value, error
+        if self._task is not None:
+            self._task.go_on(self)
+
+    def __await__(self) -> Generator[Future, None, Any]:
+        if not self._resumed:
+            yield self
+        if self._error is not None:
+            raise self._error
+        return self._value
+
+    def wait_in(self, task: Task[Any]) -> None:
+        """Notes the task that awaits this."""
+        self._task = task
+
+
+class Task(Generic[T]):
+    """A running coroutine. ``ended`` is called once, with the task, when it has a result or an error."""
+
+    __slots__ = ("_at", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
+
+    def __init__(self, coroutine: Coroutine[Future, None, T], ended: Callable[[Task[T]], None]) -> None:
+        self._coroutine = coroutine
+        self._ended = ended
+        self._at: Future | None = None
+        self.dropped = False
+        self.is_done = False
+        self.result: T | None = None
+        self.error: BaseException | None = None
+
+    def start(self) -> None:
+        """Runs to the first pause."""
+        self._advance(None)
+
+    def go_on(self, pause: Future) -> None:
+        """Continues the task, if it still awaits ``pause``."""
+        if pause is self._at and not self.dropped:
+            self._advance(None)
+
+    def cancel(self) -> None:
+        """Raises Cancelled in the task, unless it has ended."""
+        if not self.is_done and not self.dropped:
+            if self._at is None:
+                raise InvariantViolation("a task cancels itself")
+            self._advance(Cancelled())
+
+    def drop(self) -> None:
+        """Stops the task for good, because its process has died."""
+        self.dropped = True
+
+    def _advance(self, error: BaseException | None) -> None:
+        self._at = None
+        try:
+            pause = self._coroutine.send(None) if error is None else self._coroutine.throw(error)
+        except StopIteration as stop:
+            self.result = stop.value
+        except (Cancelled, Exception) as raised:
+            self.error = raised
+        else:
+            self._at = pause
+            pause.wait_in(self)
+            return
+        self.is_done = True
+        self._ended(self)
+
+
+class Process(Protocol):
+    """The client's process that a task belongs to."""
+
+    def after(self, delay_ms: int, action: Callable[[], None]) -> None:
+        """Runs an action in the process after ``delay_ms``; if the process is paused then, when it
+        resumes."""
+
+    def track(self, task: Task[Any]) -> None:
+        """Ends the task when the process dies."""
+
+    def at_once(self, action: Callable[[], None]) -> None:
+        """Runs an action in the process. All its calls are sent together."""
+
+
+class SimRuntime:
+    """The :class:`~quorate.bench.verify.workloads.runtime.Runtime` of one caller, under simulated time."""
+
+    has_blocks = False
+
+    def __init__(self, heap: Heap, random: Random, process: Process) -> None:
+        self._heap = heap
+        self._process = process
+        self.random = random
+
+    def now_ms(self) -> int:
+        return self._heap.now_ms
+
+    async def sleep_ms(self, delay_ms: int) -> None:
+        pause = Future()
+        self._process.after(delay_ms, pause.resume)
+        await pause
+
+    async def within(self, limit_ms: int, call: Callable[[], Awaitable[T]]) -> T:
+        ended = Future()
+        task: Task[T] = Task(_as_coroutine(call), lambda task: ended.resume(task.result, task.error))
+        self._process.track(task)
+        task.start()
+        self._process.after(limit_ms, task.cancel)
+        try:
+            result: T = await ended
+        except Cancelled:
+            if not task.is_done:
+                task.cancel()
+                raise
+            raise TimeLimit from None
+        return result
+
+    async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
+        all_ended = Future()
+        tasks: list[Task[None]] = []
+
+        def ended(_: Task[None]) -> None:
+            if all(task.is_done for task in tasks):
+                all_ended.resume()
+
+        def start() -> None:
+            for task in tasks:
+                task.start()
+
+        tasks += [Task(_as_coroutine(call), ended) for call in calls]
+        for task in tasks:
+            self._process.track(task)
+        self._process.at_once(start)
+        try:
+            await all_ended
+        except Cancelled:
+            for task in tasks:
+                task.cancel()
+            raise
+        for task in tasks:
+            if task.error is not None:
+                raise task.error
+
+
+async def _as_coroutine(call: Callable[[], Awaitable[T]]) -> T:
+    return await call()

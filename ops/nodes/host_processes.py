@@ -1,0 +1,391 @@
+"""``quorate serve --processes``: runs several nodes on this computer, and restarts those that die or hang.
+
+The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
+*k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
+runs, until it has handed its replicas over; then its store is deleted. A directory that may have the last
+copy of a group always stays. The port of ``--health`` exists once, and answers for all nodes.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import math
+import os
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+import trio
+
+from quorate.ops.cli import logs
+from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
+from quorate.ops.cli.signals import end_of_input, received
+from quorate.ops.nodes.config import CACHE_MIB_DEFAULT, Address, Options, Settings, settings
+from quorate.ops.nodes.fitness import memory_limit, processors
+from quorate.ops.nodes.health_port import answering
+from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
+from quorate.router.lines import write_line
+from quorate.router.links.dialing import plain_reason
+from quorate.router.links.network import SYSTEM
+from quorate.shards.logs import log
+from quorate.shards.replica.system.hosts import process_name
+from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.siblings import (
+    foreign_store,
+    foreign_stores,
+    is_member,
+    missing_directory,
+)
+
+if TYPE_CHECKING:
+    from quorate.shards.node.node import RunningNode
+
+PROCESSES_MAX: Final = 32
+NODE_MIB: Final = 512
+"""The memory that docs/planning.md asks for a node with the default cache."""
+STOP_S: Final = 25.0
+"""For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
+_LOOK_S: Final = 0.2
+_STARTING: Final = "its process to start"
+Served = Callable[[], Awaitable[None]]
+
+
+def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
+    """The number of processes. ``auto`` leaves a quarter of the cores to syncs and compactions, and stays
+    within a container's memory. Raises Failure."""
+    text = "1" if given is None else str(given).strip().lower()
+    if text == "auto":
+        fitting = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
+        return max(1, int(min(processors() * 3 / 4, fitting, PROCESSES_MAX)))
+    if not (text.isascii() and text.isdigit() and 1 <= int(text) <= PROCESSES_MAX):
+        raise Failure(f"--processes {given}: expected a number from 1 to {PROCESSES_MAX}, or auto")
+    return int(text)
+
+
+def directory_of(data: Path, number: int) -> Path:
+    """The directory of a computer's node, counted from 1."""
+    return data if number == 1 else data / f"+{number}"
+
+
+def further_numbers(data: Path) -> list[int]:
+    """Those of the nodes after the first that have a directory."""
+    return [number for number in range(2, PROCESSES_MAX + 1) if os.path.isdir(directory_of(data, number))]
+
+
+def is_kept(directory: Path) -> bool:
+    """Whether a further node's directory may have the last copy of a group, so that only an operator may
+    delete it."""
+    from quorate.shards.storage.store.directory import may_be_last_copy  # which the supervisor seldom needs
+
+    return is_member(directory) or bool(foreign_store(directory)) or may_be_last_copy(directory)
+
+
+def _is_unused(directory: Path) -> bool:
+    """Whether a directory without the cluster's admission has no replica. One that has only lost its
+    admission has replicas."""
+    from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+    from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
+    from quorate.shards.storage.store.rocks import RocksStore
+    from quorate.shards.storage.store.set_aside import is_own_file
+
+    if not (directory / "store").exists():
+        own = filter(is_own_file, directory.iterdir() if directory.is_dir() else ())
+        return all(one.name == "lock" for one in own)
+    try:
+        with (
+            closing(StoreDirectory.open(directory, node_of(directory))) as opened,
+            closing(RocksStore.open(opened)) as store,
+        ):
+            return not list(store.replicas())
+    except (DirectoryRefused, StoreDamaged, StoreFailed):
+        return False
+
+
+def _delete(directory: Path, is_needed: bool) -> None:
+    """Deletes a further node's store. ``is_needed``: a new node gets the directory. Raises OSError."""
+    from quorate.shards.storage.store.set_aside import delete_store, remove_if_empty
+
+    if not directory.is_dir():
+        return
+    kept = delete_store(directory, for_new_node=is_needed)
+    if kept is not None:
+        log.warning(f"{directory} has no store any more; files that were not the node's stay in {kept}")
+    remove_if_empty(directory)
+
+
+def settings_of(first: Settings, number: int, count: int) -> Settings:
+    """The settings of a computer's node, counted from 1."""
+    if number == 1:
+        return replace(first, health=None)
+
+    def moved(address: Address) -> Address:
+        return address._replace(port=address.port + number - 1)
+
+    name = process_name(first.name, number)
+    advertised = tuple((moved(Address(*one)), space) for one, space in first.etcd_settings.advertise)
+    members = first.cluster[first.name], *first.cluster.values(), *first.join
+    return replace(
+        first, name=name, data=directory_of(first.data, number), listen=moved(first.listen),
+        advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
+        admin=first.admin and moved(first.admin), health=None,
+        grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
+        etcd_settings=replace(first.etcd_settings, advertise=advertised),
+        # With the first node's address it finds its cluster after the computer has got other addresses.
+        cluster={**first.cluster, name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)),
+        spare=False, leaves=number > count,
+    )
+
+
+def _addresses(one: Settings) -> Iterator[tuple[str, Address]]:
+    for flag in ("listen", "peer", "admin", "health", "grpc"):
+        if (address := getattr(one, flag)) is not None:
+            yield flag, address
+    yield from (("etcd", address) for address, _ in one.etcd)
+
+
+def _check(first: Settings, count: int) -> None:
+    """Raises Failure unless so many nodes can follow from the first one's settings."""
+    if first.database is not None:
+        raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
+    if first.peer is None:
+        raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
+    for (host, port), _ in first.etcd_settings.advertise:
+        if port + count - 1 > 65535:
+            raise Failure(f"--etcd-advertise {Address(host, port)}: {count} ports must fit below 65536")
+    ranges = sorted(_addresses(first), key=lambda one: one[1].port)
+    for at, (flag, address) in enumerate(ranges):
+        last = address.port + (0 if flag == "health" else count - 1)
+        needs = f"{count} processes need the ports {address.port} to {last} for --{flag}"
+        if last > 65535:
+            raise Failure(f"{needs}: choose a lower port")
+        for other, following in ranges[at + 1 :]:
+            is_same_host = address.host == following.host or address.is_wildcard or following.is_wildcard
+            if is_same_host and following.port <= last:
+                raise Failure(f"{needs}, but --{other} has {following.port}: choose ports further apart")
+
+
+class Plan:
+    """The nodes that options ask for: one in this process, or several in processes of their own."""
+
+    def __init__(self, options: Options) -> None:
+        """Raises Failure."""
+        self.options: Final = msgspec.structs.replace(options, processes=None)
+        self.first: Final = settings(self.options)
+        self.count: Final = count_of(options.processes, self.first.cache_mib)
+        further = [] if self.first.database else further_numbers(self.first.data)
+        self.numbers: Final = sorted({*range(1, self.count + 1), *further})
+        if len(self.numbers) > 1:
+            _check(self.first, self.numbers[-1])
+
+    async def run(self, *, until_eof: bool, served: Served | None = None) -> int:
+        """Runs the nodes until a signal, or until the cluster has removed them. ``served`` runs beside them
+        from when the first one serves. Returns the exit code. Raises Failure."""
+        first = self.first
+        if len(self.numbers) == 1:
+            from quorate.ops.nodes import serve  # loads the store, which no other command needs
+
+            return await serve.run(first, until_eof=until_eof, served=served)
+        await self._try_ports()
+        computer = _Computer(self, served)
+        hosts = first.name, first.advertise.host, first.cluster[first.name].host
+        async with (
+            answering(first.health, hosts, computer.problems, computer.warnings),
+            trio.open_nursery() as nursery,
+        ):
+            computer.scope = nursery.cancel_scope
+            nursery.start_soon(computer.until_signal)
+            if until_eof:
+                nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+            nursery.start_soon(computer.run)
+        await computer.manager.tell(status="stopped")
+        return computer.code
+
+    async def _try_ports(self) -> None:
+        for number in self.numbers:
+            for flag, address in _addresses(settings_of(self.first, number, self.count)):
+                try:
+                    for listener in await SYSTEM.listen(*address):
+                        await listener.aclose()
+                except OSError as error:
+                    raise Failure(
+                        f"process {number} cannot listen at {address}: {plain_reason(error)}; choose another "
+                        f"port with --{flag}"
+                    ) from None
+
+
+class _Computer:
+    """The processes of this computer."""
+
+    def __init__(self, plan: Plan, served: Served | None) -> None:
+        first, numbers = plan.first, plan.numbers
+        self._first: Final = first
+        self._count: Final = plan.count
+        self._numbers: Final = numbers
+        self._served: Final = served
+        self._order: Final = msgspec.json.encode(plan.options).decode()
+        self.manager: Final = ServiceManager()
+        os.environ.pop("NOTIFY_SOCKET", None)  # Only this process speaks for the service.
+        self._send, self._events = trio.open_memory_channel[Event](math.inf)
+        self._is_member: Final = trio.Event()
+        """Set once the first node serves. It has made ``DIR`` then, and the cluster has not replaced it."""
+        self._ready: Final = trio.Event()
+        self._waits: Final = {
+            process_name(first.name, number): _STARTING for number in numbers
+            if number == 1 or is_member(directory_of(first.data, number))
+        }
+        """What each node lacks to serve. New ones join in the background, and count from then on."""
+        self.scope = trio.CancelScope()
+        self.code = DONE
+
+    async def until_signal(self) -> None:
+        with received(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+            self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
+            await self.manager.tell("STOPPING=1", status="handing leaderships over to other computers")
+            self.scope.cancel()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow)
+            nursery.start_soon(self._beside)
+            nursery.start_soon(self.manager.report, self._ready, self._waits_for, self._serving)
+            for number in self._numbers[1:]:
+                nursery.start_soon(self._run_further, number)
+            await self._supervise(1)
+            # The cluster has removed the computer. The other nodes may not have handed over everything yet.
+            others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
+            while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
+                await trio.sleep(_LOOK_S)
+            # systemd would count an end before READY as a failure, and start the computer again.
+            await self.manager.tell("READY=1")
+            self.scope.cancel()
+
+    async def _beside(self) -> None:
+        await self._is_member.wait()
+        if self._served is not None:
+            await keep_running("the work beside the nodes", self._served)
+
+    async def _run_further(self, number: int) -> None:
+        directory = directory_of(self._first.data, number)
+        while True:
+            if not is_member(directory):
+                await self._is_member.wait()
+                if (self._first.data / "removed").exists():
+                    return
+                if is_kept(directory):
+                    log.error(
+                        foreign_store(directory) or
+                        f"{directory} stays, and its process does not run: the cluster has replaced its "
+                        "node, but it may have the last copy of a group. If `quorate status --replicas` "
+                        "succeeds, empty it and restart; otherwise `quorate recover` reads it"
+                    )
+                    return
+                is_removed = (directory / "removed").exists()
+                if is_removed or number > self._count:
+                    try:
+                        if not is_removed and not await trio.to_thread.run_sync(_is_unused, directory):
+                            log.error(
+                                f"{directory} stays, since it has data but no file named admission: start "
+                                f"once with --processes {number}, so that its node can hand its replicas over"
+                            )
+                            return
+                        await trio.to_thread.run_sync(_delete, directory, number <= self._count)
+                    except OSError as error:
+                        log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
+                        return
+                if number > self._count:
+                    return
+            await self._supervise(number)
+
+    async def _supervise(self, number: int) -> None:
+        """Runs a node until the cluster has removed it."""
+        numbers = map(str, self._numbers)
+        command = sys.executable, "-P", "-m", __name__, f"{number}", f"{self._count}", self._order, *numbers
+        removed = directory_of(self._first.data, number) / "removed"
+        name = process_name(self._first.name, number)
+        service = Service(name, command, removed, STOP_S, partial(self._told, name))
+        await supervise(service, self._send, restart=True)
+
+    def _told(self, name: str, waits_for: str) -> None:
+        if name in self._waits:
+            self._waits[name] = waits_for
+            self._check_ready()
+
+    async def _follow(self) -> None:
+        async for event in self._events:
+            is_first = event.name == self._first.name
+            if isinstance(event, Ready):
+                self._waits.setdefault(event.name, "")
+                if is_first:
+                    self._is_member.set()
+            elif not isinstance(event, Ended):
+                log.info("a process has started", node=event.name, pid=event.pid)
+            elif event.pause_s is None:
+                self._waits.pop(event.name, None)
+            elif is_first and event.code > 0 and not self._is_member.is_set():
+                self.code = event.code  # It cannot start, and has said why.
+                self.scope.cancel()
+                return
+            else:
+                log.warning("a process has ended, and starts again", node=event.name, code=event.code)
+                if event.name in self._waits:
+                    self._waits[event.name] = _STARTING
+            self._check_ready()
+
+    def _check_ready(self) -> None:
+        if self._is_member.is_set() and not self._ready.is_set() and not any(self._waits.values()):
+            write_line(sys.stdout, f"ready: {self._first.advertise}")
+            self._ready.set()
+
+    def problems(self) -> dict[str, str]:
+        """The conditions for the computer to be ready, each with what is wrong."""
+        found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
+        is_stopping = self.scope.cancel_called or self._first.name not in found
+        return {**found, "stopping": "the computer is about to stop" if is_stopping else ""}
+
+    def warnings(self) -> dict[str, str]:
+        """What needs attention although the computer serves."""
+        further = [process_name(self._first.name, number) for number in self._numbers[1:]]
+        return {"directories": foreign_stores(self._first.data, further)}
+
+    def _waits_for(self) -> str:
+        return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)
+
+    def _serving(self) -> str:
+        return f"serving clients at {self._first.advertise} and the following ports"
+
+
+def _lacks(own: Settings, running: RunningNode) -> str:
+    """What a node lacks to serve. The first one also misses each voter of its computer that cannot start."""
+    return running.waits_for() or missing_directory(
+        own.name, own.data, own.siblings, running.cluster.voters_away
+    )
+
+
+def _main(number: int, count: int, numbers: list[int], order: str) -> int:
+    """Runs one of the nodes."""
+    from quorate.ops.nodes import serve  # loads the store, which the supervisor does not need
+
+    try:
+        chosen = settings_of(settings(msgspec.json.decode(order, type=Options)), number, count)
+        logs.configure(chosen.log_level)
+        structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
+        faulthandler.enable()  # For a node that is ended since it hangs.
+        if number == 1:
+            siblings = frozenset(process_name(chosen.name, other) for other in numbers[1:])
+            chosen = replace(chosen, siblings=siblings)
+        lacks = partial(_lacks, chosen)
+        return trio.run(partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
+    except BaseException as error:  # Nothing above would report it to the user.
+        return report(error)
+
+
+if __name__ == "__main__":
+    sys.exit(_main(int(sys.argv[1]), int(sys.argv[2]), list(map(int, sys.argv[4:])), sys.argv[3]))

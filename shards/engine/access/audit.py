@@ -1,0 +1,131 @@
+"""What the audit log records: changes by administrators, and requests that a node has refused.
+
+A node that keeps an audit log gives the engine an :class:`Audit` that writes it, see
+``shards/runtime/process/audit_file.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, Protocol
+
+from quorate.primitives.errors import Code
+
+SHOWN_CHARS_MAX: Final = 200
+"""The longest text of one argument."""
+
+
+class Caller(NamedTuple):
+    """The program at the other end of a client's connection."""
+
+    address: str
+    """Its host; empty for a client in the node's own process."""
+    user: str = ""
+    """The user of its token, else the name in its certificate; empty if it has shown neither."""
+    token: str = ""
+    """The id of its token."""
+    is_trusted: bool = False
+    """Whether it is a part of a node, or has shown a node's certificate. Such a program may do everything."""
+    needs_token: bool = False
+    """Whether it uses TLS without a certificate. Then it is served only while its token is valid, even if
+    access control is off."""
+    via: str = ""
+    """The host of the node or standby that has passed its connection on; empty if it has connected itself."""
+
+
+UNKNOWN_CALLER: Final = Caller("unknown")
+
+
+class Outcome:
+    """What became of a request."""
+
+    DONE: Final = "done"
+    REFUSED: Final = "refused"
+    """It was not allowed, or could not be carried out as it was given. Nothing has changed."""
+    FAILED: Final = "failed"
+    """The cluster could not carry it out at that time. Nothing has changed."""
+    UNKNOWN: Final = "unknown"
+    """There was no answer in time. It may have been carried out."""
+
+
+class Audit(Protocol):
+    """Takes what the audit log records."""
+
+    def note(self, caller: Caller, operation: str, target: str, outcome: str, reason: str = "") -> None:
+        """Records a request. Never blocks or raises. ``target`` is what the request was about, such as the
+        name of a primitive. Neither it nor ``reason`` may have a value, a key or a secret. Equal refusals
+        that follow one another closely share a line."""
+
+
+class NoAudit:
+    """For a node that keeps no audit log."""
+
+    __slots__ = ()
+
+    def note(self, caller: Caller, operation: str, target: str, outcome: str, reason: str = "") -> None:
+        """Does nothing."""
+
+
+def note_quota(audit: Audit, caller: Caller, text: str) -> None:
+    """Records that a quota has refused a call. ``text`` names the namespace and the limit."""
+    audit.note(caller, "quota", "", Outcome.REFUSED, text)
+
+
+def outcome_of(code: int) -> str:
+    """The outcome of an administrator's request, by the code of its answer."""
+    if code == Code.OK:
+        return Outcome.DONE
+    if code == Code.LOST:
+        return Outcome.UNKNOWN
+    return Outcome.FAILED if code in (Code.UNAVAILABLE, Code.OVERLOADED) else Outcome.REFUSED
+
+
+# --- What administrators' requests are about ----------------------------------------------------------------
+
+TARGETS: Final[dict[str, str]] = {
+    "upgrade": "level {0}", "pause": "paused: {0}", "rebalance": "slots",
+    "member-remove": "{node0}, cancelled: {1}", "member-replace": "{node0} by {node1}",
+    "spare-after": "{0} s", "group-add": "{0} groups", "group-remove": "groups {rest}",
+    "timing": "election {0} ms, heartbeat {1} ms", "leader-zone": "zone {0}",
+    "group-split": "group {0}", "slot-move": "slots {rest} to group {0}",
+    "access-switch": "on: {0}", "user-set": "user {0}, roles {1}", "user-remove": "user {0}",
+    "role-set": "role {0}, right {1}{grant}",
+    "role-remove": "role {0}", "token-add": "token {0} of {1}", "token-revoke": "token {0}",
+    "group-transfer": "group {0} to {node1}", "session-end": "session {1} in group {0}", "backup": "cluster",
+    "quota-set": "namespace {0}, {1} keys", "limits-set": "namespace {0}, limits {rest}",
+}
+"""How the log shows the arguments of each operation: ``{0}`` is the first one, ``{node0}`` the name of the
+node with that id, ``{rest}`` all but the first one, ``{grant}`` what a right is narrowed to. An operation
+that is missing here shows none of its arguments, so that no secret gets into the log by mistake."""
+_NOT_GIVEN: Final = ["?"] * 6
+
+
+def target_of(operation: str, arguments: list[Any], node_name: Callable[[int], str]) -> str:
+    """What an administrator's request is about. The arguments need not be valid."""
+    form = TARGETS.get(operation)
+    if form is None:
+        return ""
+    shown = [_shown(argument) for argument in arguments]
+    names = [node_name(argument) if type(argument) is int else "?" for argument in arguments[:2]]
+    node0, node1 = [*names, "?", "?"][:2]
+    rest = _shown(" ".join(shown[1:]))
+    grant = _narrowed(*[*arguments, *_NOT_GIVEN][2:6]) if operation == "role-set" else ""
+    return form.format(*shown, *_NOT_GIVEN, node0=node0, node1=node1, rest=rest, grant=grant)
+
+
+def _narrowed(namespace: Any, type_: Any, name: Any, is_prefix: Any) -> str:
+    """What a right of a role is for; empty if it is for everything."""
+    parts = [] if namespace is None else [f"namespace {_shown(namespace)!r}"]
+    if type_:
+        parts.append(f"type {_shown(type_)}")
+    if name:
+        parts.append(f"{'names that begin with' if is_prefix is True else 'name'} {_shown(name)!r}")
+    return "".join(f", {part}" for part in parts)
+
+
+def _shown(argument: Any) -> str:
+    if type(argument) is list:
+        text = ", ".join(str(one) for one in argument)
+    else:
+        text = argument.hex() if type(argument) is bytes else str(argument)
+    return text[:SHOWN_CHARS_MAX]

@@ -1,0 +1,34 @@
+"""The clients that are connected to this node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
+
+
+class Clients:
+    """What a node knows of its clients, by the number of their connection."""
+
+    __slots__ = ("_name_of", "callers", "sessions")
+
+    def __init__(self, name_of: Callable[[int], str]) -> None:
+        self._name_of: Final = name_of
+        self.callers: Final[dict[int, Caller]] = {}
+        """Who is at the other end."""
+        self.sessions: Final[dict[int, bytes]] = {}
+        """The session, for each connection that has registered one or keeps it alive."""
+
+    def caller(self, connection: int) -> Caller:
+        """Who is at the other end of a connection."""
+        return self.callers.get(connection, UNKNOWN_CALLER)
+
+    def name_of(self, connection: int) -> str:
+        """What a client calls itself."""
+        return self._name_of(connection)
+
+    def closed(self, connection: int) -> None:
+        """A connection is closed."""
+        self.callers.pop(connection, None)
+        self.sessions.pop(connection, None)

@@ -1,0 +1,493 @@
+"""Checks what the clients of this node may do.
+
+The node that a client is connected to checks each of its requests, before it serves them or passes them on.
+It knows who the client is, and nodes trust one another. Each open connection has a :class:`Guard`, which its
+requests carry with them wherever they wait; without one, nothing is served. Requests name a primitive by its
+id. What an id stands for never changes, so a node looks it up once, and remembers for each connection which
+ids it may read and write. While access control is off, and for administrators, there is nothing to check.
+
+If a user loses a right, the connections of that user are closed. The client connects again and sends again
+what was not answered, watches and waiting calls too, so that everything is checked anew. The node then also
+looks at what the client's sessions hold, and ends those that hold or wait for something that the user may not
+write.
+
+What a user may not read does not exist for that user: its id, its name in listings, and a name that belongs
+to a type which the user may not read, are answered like those of nothing, after the same questions.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import (
+    CatalogOp,
+    decode_found,
+    decode_listed,
+    encode_listed,
+    lookup_query,
+)
+from quorate.primitives.host.requests import NAMES, command, query
+from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.wire.codec import decode_value
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import (
+    COMMAND_HEADER,
+    QUERY_HEADER,
+    BadRecord,
+    Command,
+    Kind,
+    Query,
+    SessionOp,
+    Type,
+    decode_answer,
+    decode_command,
+    decode_query,
+    encode_answer,
+    encode_query,
+)
+from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.transaction_records import PartKind, decode_parts
+from quorate.router.wire.connection import encode_refused
+from quorate.router.wire.watchframes import WatchRequest
+from quorate.shards.engine.access.audit import Audit, Caller, Outcome
+from quorate.shards.engine.access.guard import (
+    COMMAND_OPERATION,
+    COMMAND_TYPE,
+    QUERY_OPERATION,
+    QUERY_TYPE,
+    Guard,
+    Subject,
+)
+from quorate.shards.engine.access.standing import REMEDY, denial_of, grants_of
+from quorate.shards.engine.access.subjects import NameQuestions, Subjects, Waiting
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import Origin, Route, SendRequest
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.access import ANY_TYPE, NO_ACCESS, RIGHTS, Access, Right, right_for_all
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+CLOSED_A_TICK_MIN: Final = 20
+CLOSING_TICKS: Final = 20
+"""Connections whose rights have changed are closed over about this time, since all of them come back."""
+CHECKED_A_TICK: Final = 100
+"""Sessions whose holds are looked at between two ticks."""
+READING: Final = frozenset(
+    ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces")
+)
+"""Administrators' operations for which the right to read everything will do. None of them tells a session's
+id, since whoever knows that can release its locks."""
+DENIED: Final = "denied"
+"""The code of a refusal for want of a user."""
+_WAITS: Final = -1
+"""In place of a right: it is not known yet."""
+
+
+class AccessControl:
+    """Knows who the clients of this node are, and what they may do."""
+
+    __slots__ = (
+        "_access", "_ask", "_audit", "_closing", "_cluster", "_connected", "_groups", "_node", "_out",
+        "_questions", "_route", "_subjects", "_unchecked", "_up", "_withdraw_forwarded", "_withdrawn",
+        "guards",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
+        up: Mapping[NodeId, bytes], out: Outbox, withdraw_forwarded: Callable[[int, Outbox], None],
+        route: Route, send_request: SendRequest, audit: Audit,
+        ask: Callable[[str, list[Any], Callable[[int, bytes], object]], object],
+    ) -> None:
+        """``withdraw_forwarded`` asks other nodes to drop the requests that were forwarded to them for a
+        connection. ``ask`` sends an administrator's request of this node itself to a group's leader."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._out: Final = out
+        self._withdraw_forwarded: Final = withdraw_forwarded
+        self._route: Final = route
+        self._audit: Final = audit
+        self._ask: Final = ask
+        self._access: Access = NO_ACCESS
+        self._questions: Final = NameQuestions(send_request)
+        self._subjects: Final = Subjects(cluster, groups, self._questions)
+        self.guards: Final[dict[int, Guard]] = {}
+        """The rights of each open connection. A frame of any other connection is dropped."""
+        self._closing: Final[deque[int]] = deque()
+        """Connections to close because they have lost rights."""
+        self._unchecked: Final[deque[tuple[Guard, int, bytes]]] = deque()
+        """Group and id of sessions whose holds are to be looked at, with the connection's rights."""
+        self._withdrawn: Final[set[tuple[int, int]]] = set()
+        """Node and connection of clients whose requests must not begin any more, wherever they wait here."""
+        self._up: dict[NodeId, bytes] = {}
+        """The peers that were connected at the last tick, with their boot ids."""
+
+    # --- Who is there -------------------------------------------------------------------------------
+
+    def refresh(self) -> None:
+        """Takes the present users and rights."""
+        cluster = self._cluster.state
+        if cluster is None or cluster.access is self._access:
+            return
+        self._access = cluster.access
+        if not self._access.is_on:
+            self._closing.clear()
+            self._unchecked.clear()
+        for connection, guard in list(self.guards.items()):
+            if guard.is_open and self._settle(guard):
+                self._closing.append(connection)
+                self._withdraw(connection)
+        self._drop_withdrawn()
+
+    def opened(self, connection: int, caller: Caller) -> None:
+        """A client has connected."""
+        guard = self.guards[connection] = Guard(connection, caller)
+        self._settle(guard)
+
+    def _settle(self, guard: Guard) -> bool:
+        """Gives a connection its present rights, or refuses it. Returns whether it has lost any."""
+        access, caller = self._access, guard.caller
+        denial = denial_of(access, caller)
+        if denial is None:
+            grants = grants_of(access, caller)
+            return guard.allow(grants, is_free=right_for_all(grants) == Right.ADMIN)
+        self._audit.note(caller, "connect", "", Outcome.REFUSED, denial.text)
+        out = self._out
+        out.client(guard.connection, encode_refused(DENIED, denial.text))
+        out.close(guard.connection)
+        guard.close()
+        self._withdraw(guard.connection)
+        return False
+
+    def guard(self, connection: int) -> Guard | None:
+        """The rights of a connection; None if it is closed or refused, so that nothing from it is served."""
+        guard = self.guards.get(connection)
+        return guard if guard is not None and guard.is_open else None
+
+    def closed(self, connection: int) -> None:
+        """A client's connection is closed."""
+        guard = self.guards.pop(connection, None)
+        if guard is not None:
+            guard.close()
+            self._withdraw(connection)
+
+    def _withdraw(self, connection: int) -> None:
+        """Ends the requests of a connection that the leaders of their groups have taken, but not logged: they
+        wait for a partition to open, or for slots that move. If the client is still there, it sends them
+        again, and they are checked anew."""
+        self._withdrawn.add((self._node, connection))
+        self._withdraw_forwarded(connection, self._out)
+
+    def withdrawn(self, node: NodeId, connection: int) -> None:
+        """Another node has withdrawn the requests of a connection there."""
+        self._withdrawn.add((node, connection))
+
+    def _drop_withdrawn(self) -> None:
+        """Drops the requests that were withdrawn, and those of nodes that cannot withdraw them any more."""
+        up = self._connected
+        lost = {node for node, boot_id in self._up.items() if up.get(node) != boot_id}
+        if lost or up != self._up:
+            self._up = dict(up)
+        if lost or self._withdrawn:
+            withdrawn, out = self._withdrawn, self._out
+            for driver in self._groups.values():  # One may rest while requests wait for its slots.
+                driver.intake.withdraw(lambda origin: origin[:2] in withdrawn or origin.node in lost, out)
+            withdrawn.clear()
+
+    def tick(self) -> None:
+        """Closes connections whose rights have changed, and looks at the holds of sessions."""
+        self._drop_withdrawn()
+        if self._closing:
+            for _ in range(max(CLOSED_A_TICK_MIN, len(self._closing) // CLOSING_TICKS)):
+                if self._closing:
+                    self._out.close(self._closing.popleft())
+        for _ in range(min(CHECKED_A_TICK, len(self._unchecked))):
+            self._check_session(*self._unchecked.popleft())
+
+    # --- Requests to groups -------------------------------------------------------------------------
+
+    def request(
+        self, guard: Guard, origin: Origin, group: GroupId, record: bytes, *, has_asked: bool = False
+    ) -> bool:
+        """Whether to go on with a request that :meth:`Guard.permits` did not permit. If not, it is answered,
+        now or later. ``has_asked``: the name's group has just answered what the request's id stands for."""
+        is_query = record[0] == Kind.QUERY
+        header = QUERY_HEADER if is_query else COMMAND_HEADER
+        if len(record) < header.size:
+            return True  # The leader refuses it.
+        if is_query:
+            id, type_, op = record[7:17], record[QUERY_TYPE], record[QUERY_OPERATION]
+        else:
+            id, type_, op = record[47:57], record[COMMAND_TYPE], record[COMMAND_OPERATION]
+        if type_ == Type.SESSION and (is_query or op != SessionOp.ATTEND):
+            return True  # It concerns only the client's own session, whose id is secret.
+        waiting = Waiting(
+            guard, partial(self._again, guard, origin, group, record), partial(self._answer, origin)
+        )
+        if type_ == Type.CATALOG:
+            try:
+                return self._catalog(origin, group, record, waiting, has_asked=has_asked)
+            except BadRecord:
+                return True  # The leader refuses it.
+        needed = Right.READ if is_query else Right.WRITE
+        return self._primitive(id, needed, (type_, op, is_query), waiting, has_asked=has_asked)
+
+    def _again(self, guard: Guard, origin: Origin, group: GroupId, record: bytes) -> None:
+        """Goes on with a request that has waited, if its caller may do so at present."""
+        if guard.permits(record) or self.request(guard, origin, group, record, has_asked=True):
+            self._route(origin, group, record)
+
+    def _answer(self, origin: Origin, code: int, text: str) -> None:
+        self._out.answer(origin, encode_answer(code, 0, text.encode()))
+
+    def _right(self, id: bytes, waiting: Waiting) -> int:
+        """The right for the primitive ``id``; :data:`_WAITS` if the request waits, or is answered."""
+        guard, subject = waiting.guard, self._subjects.find(id)
+        if subject is None:
+            self._subjects.look_up(id, waiting)
+            return _WAITS
+        right = guard.right_for(subject)
+        if right:
+            guard.remember(id, right)
+        return right
+
+    def _primitive(
+        self, id: bytes, needed: int, operation: tuple[int, int, bool], waiting: Waiting, *, has_asked: bool
+    ) -> bool:
+        """Whether the connection may do something with the primitive ``id``."""
+        right = self._right(id, waiting)
+        if right == _WAITS or right >= needed:
+            return right >= needed
+        subject = self._subjects.find(id)
+        if subject is not None:
+            text = self._denial(waiting.guard, subject, needed, _name(*operation))
+            if right >= Right.READ:
+                waiting.fail(Code.DENIED, text)
+            elif has_asked:
+                waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
+            else:
+                self._hide(id, waiting)
+        return False
+
+    def _hide(self, id: bytes, waiting: Waiting) -> None:
+        """Answers a request about something that the user may not read, as late as one about nothing."""
+        fail = partial(waiting.fail, Code.UNKNOWN_PRIMITIVE, "")
+        self._subjects.look_up(id, waiting._replace(resume=fail))
+
+    def _denial(self, guard: Guard, subject: Subject, needed: int, operation: str) -> str:
+        """Notes that a request is refused, and returns a text for a client that may know the name."""
+        type_ = NAMES.get(subject.type, "primitive")
+        space = f" in the namespace {subject.namespace!r}" if subject.namespace else ""
+        is_name = subject.type == Type.CATALOG  # Clients look it up before they read.
+        asked = "looking up a name" if is_name else f"{operation} of {indefinite(type_)}"
+        text = (
+            f"{asked} needs the right {RIGHTS[needed]}, which {guard.caller.user} does not have for "
+            f"{shown_name(subject.name)}{space}{REMEDY}"
+        )
+        self._audit.note(
+            guard.caller, f"{type_} {operation}", subject.name, Outcome.REFUSED, text
+        )
+        return text
+
+    # --- Names --------------------------------------------------------------------------------------
+
+    def _catalog(
+        self, origin: Origin, group: GroupId, record: bytes, waiting: Waiting, *, has_asked: bool
+    ) -> bool:
+        """Checks an operation on names."""
+        guard = waiting.guard
+        if record[0] == Kind.QUERY:
+            asked = decode_query(record)
+            args, op = asked.args, asked.op
+            if op == CatalogOp.LOOKUP_ID or op == CatalogOp.NAME:
+                if [type(item) for item in args] != [int] or not 0 <= args[0] < 1 << 64:
+                    return True  # The leader refuses it.
+                id = PrimitiveId(asked.slot, args[0]).to_bytes()
+                waiting = waiting._replace(fail=partial(self._answer_id, origin))
+                return self._primitive(
+                    id, Right.READ, (Type.CATALOG, op, True), waiting, has_asked=has_asked
+                )
+            if [type(item) for item in args[:2]] != [str, str]:
+                return True  # Likewise.
+            return self._names_query(guard, origin, group, asked)
+        if record[0] == Kind.BATCH:
+            return True  # Names take none, so the leader refuses it.
+        request = decode_command(record)
+        if request.op == CatalogOp.TRANSACT:
+            return self._transaction(request, waiting, has_asked=has_asked)
+        args = request.args
+        if [type(item) for item in args[:3]] != [str, str, int]:
+            return True
+        needed = Right.ADMIN if request.op == CatalogOp.DELETE else Right.WRITE
+        subject = Subject(args[0], args[2], args[1])
+        if guard.right_for(subject) < needed:
+            text = self._denial(guard, subject, needed, _name(Type.CATALOG, request.op, False))
+            self._answer(origin, Code.DENIED, text)
+            return False
+        if has_asked or guard.right_for(subject._replace(type=ANY_TYPE)):
+            return True
+        # The name may belong to a type that the user may not read. The group's refusal would name that type.
+        asked = lookup_query(request.slot, request.epoch, subject.namespace, subject.name)
+        found = partial(self._found, origin, waiting, subject, request.op)
+        self._questions.ask(group, encode_query(asked), found)
+        return False
+
+    def _transaction(self, request: Command, waiting: Waiting, *, has_asked: bool) -> bool:
+        """Checks each call of a transaction, up to the first one that is refused or has to wait."""
+        for part in decode_parts(request.body):
+            is_query = part.kind == PartKind.QUERY
+            id = PrimitiveId(request.slot, Revision(part.created)).to_bytes()
+            needed, operation = Right.READ if is_query else Right.WRITE, (part.type, part.op, is_query)
+            if waiting.guard.rights.get(id, 0) < needed and not self._primitive(
+                id, needed, operation, waiting, has_asked=has_asked
+            ):
+                return False
+        return True
+
+    def _found(self, origin: Origin, waiting: Waiting, wanted: Subject, op: int, answer: bytes) -> None:
+        """Goes on with a command on a name, once it is known whether the name is in use, and for what."""
+        guard, code = waiting.guard, answer[0]
+        if not guard.is_open:
+            return
+        if code == Code.OK:
+            subject = wanted._replace(type=decode_found(decode_answer(answer).result).type)
+            if not guard.right_for(subject):
+                self._denial(guard, subject, Right.READ, _name(Type.CATALOG, op, False))
+                if op == CatalogOp.DELETE:
+                    self._answer(origin, Code.CONDITION, "")
+                else:
+                    text = f"{guard.caller.user} cannot use the name {wanted.name!r}: choose another one"
+                    self._answer(origin, Code.DENIED, text)
+                return
+        elif code != Code.CONDITION and code != Code.BAD_REQUEST:
+            self._out.answer(origin, answer)  # The group cannot be asked at present.
+            return
+        waiting.resume()
+
+    def _answer_id(self, origin: Origin, code: int, text: str) -> None:
+        """Answers a question about an id. There is nothing if the id is not known."""
+        self._answer(origin, Code.CONDITION if code == Code.UNKNOWN_PRIMITIVE else code, text)
+
+    def _names_query(self, guard: Guard, origin: Origin, group: GroupId, asked: Query) -> bool:
+        """Checks a question about names. :meth:`_filter` cuts the answer down to what may be read."""
+        (namespace, name), op = asked.args[:2], asked.op
+        if op == CatalogOp.LIST:
+            reads = any(grant.touches(namespace, name) for grant in guard.grants)
+        else:
+            reads = any(grant._replace(type=0).covers(namespace, 0, name) for grant in guard.grants)
+        if not reads:
+            text = self._denial(
+                guard, Subject(namespace, Type.CATALOG, name), Right.READ, _name(Type.CATALOG, op, True)
+            )
+            self._answer(origin, Code.DENIED, text)
+            return False
+        self._questions.ask(group, encode_query(asked), partial(self._filter, guard, origin, group, asked))
+        return False
+
+    def _filter(self, guard: Guard, origin: Origin, group: GroupId, asked: Query, answer: bytes) -> None:
+        """Passes on an answer about names, without those that the connection may not read."""
+        if not guard.is_open:
+            return
+        code, revision, result = decode_answer(answer)
+        namespace, name = asked.args[:2]
+        if code == Code.OK and asked.op == CatalogOp.LIST:
+            listed, following = decode_listed(result)
+            kept = [one for one in listed if guard.right_for(Subject(namespace, one.type, one.name))]
+            if following and not kept:
+                _, prefix, _, *rest = asked.args
+                following_page = asked._replace(args=[namespace, prefix, following, *rest])
+                self._names_query(guard, origin, group, following_page)
+                return
+            # The next page begins behind a name that the user may know.
+            answer = encode_answer(code, revision, encode_listed(kept, kept[-1].name if following else ""))
+        elif code == Code.OK:
+            subject = Subject(namespace, decode_found(result).type, name)
+            if not guard.right_for(subject):
+                self._denial(guard, subject, Right.READ, _name(Type.CATALOG, asked.op, True))
+                answer = encode_answer(Code.CONDITION, revision, b"")
+        self._out.answer(origin, answer)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles the answer to a question about names."""
+        self._questions.answered(origin, answer)
+
+    # --- Watches, administration and sessions -------------------------------------------------------
+
+    def watch(self, request: WatchRequest, waiting: Waiting) -> bool:
+        """Whether to begin a watch. If not, the client learns that it has ended, now or later."""
+        guard = waiting.guard
+        id = PrimitiveId(SlotId(request.primitive_slot), Revision(request.primitive_revision)).to_bytes()
+        if guard.is_free or guard.rights.get(id, 0) >= Right.READ:
+            return True
+        return self._primitive(id, Right.READ, (request.type, -1, True), waiting, has_asked=False)
+
+    def administration(self, guard: Guard, operation: str) -> str | None:
+        """Why an administrator's request, or one for the status, is refused; None if it is not."""
+        needed = Right.READ if operation in READING or operation == "status" else Right.ADMIN
+        if guard.is_free or right_for_all(guard.grants) >= needed:
+            return None
+        return (
+            f"{operation} needs the right {RIGHTS[needed]} for everything, which {guard.caller.user} lacks"
+            f"{REMEDY}"
+        )
+
+    def keepalive(self, guard: Guard, group: int, session_id: bytes) -> None:
+        """A connection keeps a session alive. At the first time, looks at what the session holds: its user
+        may have lost rights since it was acquired."""
+        lease = group, session_id
+        if not guard.is_free and lease not in guard.leases:
+            guard.leases[lease] = None
+            self._unchecked.append((guard, group, session_id))
+
+    def _check_session(self, guard: Guard, group: int, session_id: bytes) -> None:
+        self._ask("session-holds", [group, session_id], partial(self._holds, guard, group, session_id))
+
+    def _holds(self, guard: Guard, group: int, session_id: bytes, code: int, value: bytes) -> None:
+        """Handles the ids of what a session holds or waits for in a group."""
+        if code == Code.OK:
+            held: list[bytes] = decode_value(value)
+            self._check_held(guard, group, session_id, held)
+        else:
+            guard.leases.pop((group, session_id), None)  # The next keepalive asks again.
+
+    def _check_held(self, guard: Guard, group: int, session_id: bytes, held: list[bytes]) -> None:
+        """Ends the session if it holds something which its user may not write, and closes the connection, so
+        that calls which wait are checked again."""
+        if not guard.is_open or guard.is_free:
+            return
+        for at, id in enumerate(held):
+            again = partial(self._check_held, guard, group, session_id, held[at:])
+            fail = partial(self._not_found, guard, group, session_id, held[at + 1 :])
+            right = self._right(id, Waiting(guard, again, fail))
+            if right == _WAITS:
+                return
+            subject = self._subjects.find(id)
+            if right < Right.WRITE and subject is not None:
+                self._denial(guard, subject, Right.WRITE, "holding")
+                self._ask("session-end", [group, session_id], lambda code, value: None)
+                self._closing.append(guard.connection)
+                return
+
+    def _not_found(
+        self, guard: Guard, group: int, session_id: bytes, others: list[bytes], code: int, text: str
+    ) -> None:
+        """Goes on with what else a session holds, if something was deleted meanwhile."""
+        if code == Code.UNKNOWN_PRIMITIVE:
+            self._check_held(guard, group, session_id, others)
+        else:
+            guard.leases.pop((group, session_id), None)
+
+
+def _name(type: int, op: int, is_query: bool) -> str:
+    """The name of an operation. Below 0: it has none."""
+    if op < 0:
+        return "a watch"
+    try:
+        return (query(type, op) if is_query else command(type, op)).name
+    except Refused:
+        return f"operation {op}"

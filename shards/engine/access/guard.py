@@ -1,0 +1,85 @@
+"""The rights of a client's connection, which each of its requests carries with it."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.records import Kind, Type
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.replica.system.access import Grant, Right, right_for
+
+COMMAND_TYPE: Final = 59
+COMMAND_OPERATION: Final = 60
+QUERY_TYPE: Final = 19
+QUERY_OPERATION: Final = 20
+"""Where records have the primitive's type and the operation, see ``records.py``. Its id is before them."""
+RIGHTS_KEPT_MAX: Final = 4096
+"""Primitives for which a connection keeps its right; as many as a client keeps names."""
+
+
+class Subject(NamedTuple):
+    """What an id stands for."""
+
+    namespace: str
+    type: int
+    name: str
+
+
+class Guard:
+    """What a connection may do at present.
+
+    There is one for each open connection, and a request that waits keeps it. So a request that goes on later
+    is judged by the rights of that moment, and one whose connection is closed is dropped.
+    """
+
+    __slots__ = ("caller", "connection", "grants", "is_free", "is_open", "leases", "rights")
+
+    def __init__(self, connection: int, caller: Caller) -> None:
+        self.connection: Final = connection
+        self.caller: Final = caller
+        self.is_open = True
+        """Whether the connection is open."""
+        self.is_free = False
+        """Whether it may do everything: nothing is checked."""
+        self.grants: tuple[Grant, ...] = ()
+        self.rights: Final[dict[bytes, int]] = {}
+        """The right for each primitive that it has used lately, by id."""
+        self.leases: Final[dict[tuple[int, bytes], None]] = {}
+        """The group and id of each session that it keeps alive and whose holds were looked at."""
+
+    def remember(self, id: bytes, right: int) -> None:
+        """Keeps the right for a primitive, so that later requests pass quickly."""
+        if len(self.rights) >= RIGHTS_KEPT_MAX:
+            self.rights.clear()
+        self.rights[id] = right
+
+    def allow(self, grants: tuple[Grant, ...], *, is_free: bool) -> bool:
+        """Replaces the rights. Returns whether the connection has lost any."""
+        has_lost = not is_free and (self.is_free or not set(self.grants) <= set(grants))
+        if self.grants != grants:
+            self.rights.clear()
+        if has_lost:
+            self.leases.clear()
+        self.grants, self.is_free = grants, is_free
+        return has_lost
+
+    def close(self) -> None:
+        """The connection is closed: what still waits for it is dropped."""
+        self.is_open = False
+
+    def permits(self, record: bytes) -> bool:
+        """Whether a request is known to be permitted."""
+        if self.is_free:
+            return True
+        kind, size = record[0], len(record)
+        if kind == Kind.QUERY:
+            is_known = self.rights.get(record[7:17], 0) >= Right.READ
+            return is_known and size > QUERY_TYPE and record[QUERY_TYPE] > Type.SYSTEM
+        if kind == Kind.COMMAND or kind == Kind.BATCH:
+            is_known = self.rights.get(record[47:57], 0) >= Right.WRITE
+            return is_known and size > COMMAND_TYPE and record[COMMAND_TYPE] > Type.SYSTEM
+        return True
+
+    def right_for(self, subject: Subject) -> int:
+        """The right for a primitive."""
+        return Right.ADMIN if self.is_free else right_for(self.grants, *subject)

@@ -1,0 +1,124 @@
+"""Finds out what the ids of primitives stand for, which never changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import decode_name, name_query
+from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId
+from quorate.primitives.wire.records import decode_answer, encode_query
+from quorate.shards.engine.access.guard import Guard, Subject
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+NAMES_MAX: Final = 65_536
+"""Primitives whose names a node remembers."""
+WAITING_MAX: Final = 10_000
+"""Ids that are looked up at the same time."""
+
+
+class NameQuestions:
+    """Questions of this node itself to the groups that own names. Each gets an answer, if only that there is
+    none."""
+
+    __slots__ = ("_asked", "_next", "_send_request")
+
+    def __init__(self, send_request: SendRequest) -> None:
+        self._send_request: Final = send_request
+        self._asked: Final[dict[int, Callable[[bytes], object]]] = {}
+        self._next = 0
+
+    def ask(self, group: GroupId, query: bytes, answered: Callable[[bytes], object]) -> None:
+        """Sends a query to the group's leader."""
+        self._next += 1
+        self._asked[self._next] = answered
+        self._send_request(NodePart.ACCESS, self._next, group, query)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Hands an answer to the part that has asked."""
+        answered = self._asked.pop(origin.request, None)
+        if answered is not None:
+            answered(answer)
+
+
+class Waiting(NamedTuple):
+    """A request that waits until it is known what its id stands for."""
+
+    guard: Guard
+    """The rights of the connection that it came from. If that is closed meanwhile, the request is dropped."""
+    resume: Callable[[], object]
+    """Checks the request again."""
+    fail: Callable[[int, str], object]
+    """Answers it with a code and a text."""
+
+
+class Subjects:
+    """The subjects that this node knows, and the requests that wait for others."""
+
+    __slots__ = ("_cluster", "_groups", "_known", "_questions", "_waiting")
+
+    def __init__(
+        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: NameQuestions,
+    ) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._questions: Final = questions
+        self._known: Final[dict[bytes, Subject]] = {}
+        self._waiting: Final[dict[bytes, list[Waiting]]] = {}
+
+    def find(self, id: bytes) -> Subject | None:
+        """What an id stands for, if that is known or the group of the name has a replica here."""
+        known = self._known.get(id)
+        if known is not None:
+            return known
+        shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
+        if shard_map is None or primitive.slot >= SLOTS:
+            return None
+        driver = self._groups.get(shard_map.group(primitive.slot))
+        if driver is None:
+            return None
+        asked = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
+        return self._learn(id, driver.applier.query(asked))
+
+    def _learn(self, id: bytes, answer: bytes) -> Subject | None:
+        code, _, result = decode_answer(answer)
+        if code != Code.OK:
+            return None
+        if len(self._known) >= NAMES_MAX:
+            self._known.clear()
+        subject = self._known[id] = Subject(*decode_name(result))
+        return subject
+
+    def look_up(self, id: bytes, waiting: Waiting) -> None:
+        """Keeps a request until the leader of the name's group has answered what its id stands for."""
+        shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
+        if shard_map is None or primitive.slot >= SLOTS:
+            waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
+            return
+        others = self._waiting.get(id)
+        if others is not None:
+            others.append(waiting)
+            return
+        if len(self._waiting) >= WAITING_MAX:
+            waiting.fail(Code.OVERLOADED, "too many requests wait for the names of primitives")
+            return
+        self._waiting[id] = [waiting]
+        asked = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
+        self._questions.ask(
+            shard_map.group(primitive.slot), encode_query(asked), lambda answer: self._answered(id, answer)
+        )
+
+    def _answered(self, id: bytes, answer: bytes) -> None:
+        found = self._learn(id, answer)
+        for waiting in self._waiting.pop(id):
+            if not waiting.guard.is_open:
+                continue
+            if found is not None:
+                waiting.resume()
+            elif answer[0] == Code.CONDITION:
+                waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
+            else:
+                waiting.fail(Code.UNAVAILABLE, "the group that owns the primitive's name does not answer")

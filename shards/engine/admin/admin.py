@@ -1,0 +1,268 @@
+"""Takes administrators' requests, and finds the node and the part that serve each.
+
+An ADMIN frame names an operation and its arguments, and any node takes it. A request about a group is
+forwarded to the group's leader, and fails after ``WAIT_MS``. The leader reads its state, and decides by it,
+after a ReadIndex round: a new leader has yet to apply entries of former ones, and a former one may not know
+that it has been replaced.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.router.wire.frames import FrameKind, malformed
+from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
+from quorate.shards.engine.access.guard import Guard
+from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
+from quorate.shards.engine.admin.group_admin import GroupAdministration
+from quorate.shards.engine.admin.observing import Mistake, Observation
+from quorate.shards.engine.admin.outcome import Refusal
+from quorate.shards.engine.admin.pending_requests import (
+    NAME_CHARS_SHOWN,
+    REFUSED,
+    Refused,
+    UnderWay,
+    decode_section,
+)
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+REQUESTS_A_TICK_MAX: Final = 200
+"""Requests that a node accepts between two ticks."""
+_AT_ONCE: Final = frozenset(("group", "group-transfer", "backup"))
+"""Operations of a group's leader that are about its replica, and help while the group has no quorum. A backup
+waits by itself until the leader has applied everything."""
+
+
+class Administration:
+    """Takes the requests of one node's administrators, and those that other nodes forward to it."""
+
+    __slots__ = (
+        "_audit", "_cluster", "_connected", "_groups", "_next_nodes", "_node", "_now_ms", "_observation",
+        "_of_cluster", "_of_groups", "_refusal", "_send_request", "_taken", "_under_way",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
+        next_nodes: Callable[[GroupId], list[NodeId]], send_request: SendRequest,
+        refusal: Callable[[Guard, str], str | None],
+        audit: Callable[[Guard, int, str, list[Any], bool], None], under_way: UnderWay,
+        of_groups: GroupAdministration, of_cluster: ClusterAdministration, observation: Observation,
+    ) -> None:
+        """``next_nodes`` names the nodes that may lead a group which is not led here. ``refusal`` says
+        why a client may not ask for an operation, and ``audit`` records what it asks for."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._next_nodes: Final = next_nodes
+        self._send_request: Final = send_request
+        self._refusal: Final = refusal
+        self._audit: Final = audit
+        self._under_way: Final = under_way
+        self._of_groups: Final = of_groups
+        self._of_cluster: Final = of_cluster
+        self._observation: Final = observation
+        self._now_ms = 0
+        self._taken = 0
+        """Requests since the last tick."""
+
+    # --- What arrives -------------------------------------------------------------------------------
+
+    def frame(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
+        """Handles a client's request. Raises ProtocolError."""
+        if [type(item) for item in envelope[:2]] != [int, str] or not 0 <= envelope[0] < 1 << 64:
+            raise malformed(FrameKind.ADMIN, envelope)
+        self._now_ms = now_ms
+        request, operation, *arguments = envelope
+        origin = Origin(self._node, guard.connection, request)
+        refusal = self._refusal(guard, operation)
+        self._audit(guard, request, operation, arguments, refusal is not None)
+        try:
+            if refusal is not None:
+                raise Refused(Code.DENIED, refusal)
+            self._count()
+            if operation in self._observation.of_this_node:
+                self._under_way.reply(origin, self._observation.of_this_node[operation]())
+            elif operation in self._observation.of_nodes:
+                self._for_node(origin, operation, arguments)
+            else:
+                self._for_group(origin, guard.caller, operation, arguments)
+        except Refused as refused:
+            self._under_way.refuse(origin, refused)
+        except ProtocolError:
+            raise
+        except Exception as error:
+            self._under_way.fail(origin, operation, error)
+
+    def ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:
+        """Sends a request of this node itself to a group's leader. ``answered`` gets code and value of the
+        reply."""
+        origin = self._under_way.add_own(answered)
+        try:
+            self._for_group(origin, UNKNOWN_CALLER, operation, arguments)
+        except Refused as refused:
+            self._under_way.refuse(origin, refused)
+
+    def section(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Handles a request that another node forwarded. Raises ProtocolError."""
+        self._now_ms = now_ms
+        asked = decode_section(payload)
+        if [type(item) for item in asked[:3]] != [int, str, int]:
+            raise ProtocolError("a malformed ADMIN section")
+        request, operation, group, *arguments = asked
+        origin = Origin(node, 0, request)
+        try:
+            self._count()
+            if operation in self._observation.of_nodes:
+                self._run_here(origin, operation, arguments)
+                return
+            driver = self._groups.all.get(GroupId(group))
+            if driver is None or not driver.leads:
+                raise Refused(Code.UNAVAILABLE, REFUSED)
+            is_about_cluster = group == SYSTEM_GROUP and operation in self._of_cluster.operations
+            if not is_about_cluster and not self._is_about_groups(operation):
+                raise _unknown_operation(operation)
+            self._run(origin, driver, operation, arguments)
+        except Refused as refused:
+            self._under_way.refuse(origin, refused)
+        except ProtocolError:
+            raise
+        except Exception as error:
+            self._under_way.fail(origin, operation, error)
+
+    def replied(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Passes on the reply to a request that this node forwarded. Raises ProtocolError."""
+        self._under_way.replied(payload)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles the answer to a record that a request has logged, or to a check of the state."""
+        waiting = self._under_way.take(origin.request)
+        if waiting is not None:
+            if waiting.asked is None:
+                self._under_way.logged(waiting, answer)
+            else:
+                self._state_checked(waiting.origin, waiting.asked, answer[0])
+
+    def tick(self, now_ms: int) -> None:
+        """Fails requests that had no answer in time."""
+        self._now_ms = now_ms
+        self._taken = 0
+        self._under_way.tick(now_ms)
+
+    def _count(self) -> None:
+        self._taken += 1
+        if self._taken > REQUESTS_A_TICK_MAX:
+            raise Refused(Code.OVERLOADED, "too many administrative requests at once")
+
+    # --- Requests about a node ----------------------------------------------------------------------
+
+    def _for_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
+        """Answers a request about this node, or forwards one about another."""
+        if not arguments or type(arguments[0]) is not int:
+            raise Refused(Code.BAD_REQUEST, f"{operation} needs a node id")
+        node = NodeId(arguments[0])
+        if node == self._node:
+            self._run_here(origin, operation, arguments[1:])
+        elif node in self._connected:
+            self._under_way.forward(self._now_ms, [node], origin, operation, arguments)
+        else:
+            raise Refused(Code.UNAVAILABLE, f"this node is not connected to node {node}")
+
+    def _run_here(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
+        try:
+            value = self._observation.of_nodes[operation](self._now_ms, arguments)
+        except Mistake as error:
+            raise Refused(Code.BAD_REQUEST, str(error)) from None
+        self._under_way.reply(origin, value)
+
+    # --- Requests about a group or the cluster ------------------------------------------------------
+
+    def _is_about_groups(self, operation: str) -> bool:
+        return operation in self._of_groups.operations or operation in self._observation.of_groups
+
+    def _for_group(self, origin: Origin, caller: Caller, operation: str, arguments: list[Any]) -> None:
+        """Runs a request if this node leads its group, or forwards it."""
+        if operation in self._of_cluster.access.operations:
+            arguments = [SYSTEM_GROUP, caller.user, caller.token, *arguments]
+        elif operation in self._of_cluster.operations:
+            arguments = [SYSTEM_GROUP, *arguments]
+        elif not self._is_about_groups(operation):
+            raise _unknown_operation(operation)
+        if not arguments or type(arguments[0]) is not int:
+            raise Refused(Code.BAD_REQUEST, f"{operation} needs a group id")
+        group = GroupId(arguments[0])
+        driver = self._groups.all.get(group)
+        if driver is not None and driver.leads:
+            self._run(origin, driver, operation, arguments[1:])
+            return
+        shard_map = self._cluster.shard_map
+        if driver is None and (shard_map is None or group not in shard_map.groups):
+            raise Refused(Code.BAD_REQUEST, f"there is no group {group}")
+        nodes = self._next_nodes(group)
+        if not nodes:
+            raise Refused(Code.UNAVAILABLE, "this node cannot reach a leader of the group")
+        self._under_way.forward(self._now_ms, nodes, origin, operation, arguments)
+
+    def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
+        """Runs a request about a group that this node leads, as soon as it has everything that the group has
+        acknowledged. Raises :class:`Refused`."""
+        if operation in _AT_ONCE:
+            self._run_now(origin, driver, operation, arguments)
+            return
+        asked = driver.group, operation, arguments
+        number = self._under_way.wait(self._now_ms, origin, changes=0, asked=asked)
+        driver.reads.check_state(Origin(self._node, NodePart.ADMIN, number))
+        self._groups.touch(driver)
+
+    def _state_checked(self, origin: Origin, asked: tuple[GroupId, str, list[Any]], code: int) -> None:
+        """Runs a request that has waited for the present state. ``code``: OK if this node has that."""
+        group, operation, arguments = asked
+        driver = self._groups.all.get(group)
+        try:
+            if code != Code.OK or driver is None or not driver.leads:
+                raise Refused(Code.UNAVAILABLE, REFUSED)
+            self._run_now(origin, driver, operation, arguments)
+        except Refused as refused:
+            self._under_way.refuse(origin, refused)
+        except Exception as error:
+            self._under_way.fail(origin, operation, error)
+
+    def _run_now(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
+        if operation in self._of_groups.operations:
+            self._of_groups.run(self._now_ms, origin, driver, operation, arguments)
+        elif operation in self._of_cluster.operations:
+            self._for_cluster(origin, operation, arguments)
+        else:
+            try:
+                value = self._observation.of_groups[operation](driver, arguments)
+            except Mistake as error:
+                raise Refused(Code.BAD_REQUEST, str(error)) from None
+            self._under_way.reply(origin, value)
+
+    def _for_cluster(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
+        """Runs a request about the cluster at the leader of group 0, and answers once its last record is
+        applied."""
+        try:
+            outcome = self._of_cluster.run(self._now_ms, operation, arguments)
+        except Refusal as refusal:
+            raise Refused(Code.BAD_REQUEST, str(refusal)) from None
+        if not outcome.records:
+            self._under_way.reply(origin, outcome.value)
+            return
+        value = encode_value(outcome.value)
+        number = self._under_way.wait(self._now_ms, origin, value, changes=len(outcome.records))
+        *others, last = outcome.records
+        for record in others:
+            self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, record)
+        self._send_request(NodePart.ADMIN, number, SYSTEM_GROUP, last)
+
+
+def _unknown_operation(operation: str) -> Refused:
+    return Refused(Code.BAD_REQUEST, f"there is no operation {operation[:NAME_CHARS_SHOWN]!r}")

@@ -1,0 +1,494 @@
+"""Administrators' requests about nodes, groups and slots, served by the leader of group 0.
+
+A request logs records that say what should be. It is checked first, so a refusal names the reason and changes
+nothing. The balancer, groups' leaders and nodes then do the work, whether the administrator waits or not.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.levels import LEVEL, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.shards.engine.admin.outcome import Outcome, Refusal
+from quorate.shards.engine.admin.outcome import check_types as _check
+from quorate.shards.engine.admin.processes import REFUSALS, process_without_level
+from quorate.shards.engine.admin.user_admin import AccessAdministration
+from quorate.shards.engine.balancing.majorities import groups_text, without_majority
+from quorate.shards.engine.balancing.nodes import ZONE
+from quorate.shards.engine.balancing.planner import place_new_group, replicas_wanted, spare_after_s
+from quorate.shards.engine.balancing.preview import whole_plan
+from quorate.shards.engine.balancing.slots import EVEN, emptied_groups, slots_left
+from quorate.shards.engine.balancing.steps import Limits, Observations
+from quorate.shards.replica.system.hosts import computer_of, suffix_of, with_its_processes
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.levels import Levels, obstacle_to_level
+from quorate.shards.replica.system.quotas import KINDS, Kind, quota_records, quotas, reached
+from quorate.shards.replica.system.records import (
+    begin_move_record,
+    create_group_record,
+    level_record,
+    member_record,
+    setting_record,
+)
+from quorate.shards.replica.system.state import (
+    NODE_STATES,
+    ClusterState,
+    Member,
+    NodeState,
+    ReplicaRole,
+    Setting,
+)
+from quorate.shards.replica.system.timing import USUAL, Timing, describe_timing, timing_of
+
+PLANNED_STEPS_MAX: Final = 1000
+"""Steps of a plan that is only shown."""
+NEW_GROUPS_MAX: Final = 1000
+"""Groups that one request creates."""
+SPARE_AFTER_MIN_S: Final = 1
+
+
+class ClusterAdministration:
+    """Serves requests about the cluster. Each operation takes its arguments behind the group's number 0."""
+
+    __slots__ = (
+        "_cluster", "_connected", "_database", "_is_balancing", "_levels", "_node", "_now_ms",
+        "_observations", "_quota_use", "access", "operations",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, up: Mapping[NodeId, bytes],
+        levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
+        is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
+        database: Callable[[], dict[str, Any] | None],
+    ) -> None:
+        """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
+        describes the database that keeps the cluster's data, if one does."""
+        self._database: Final = database
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._connected: Final = up
+        self._levels: Final = levels
+        self._observations: Final = observations
+        self._is_balancing: Final = is_balancing
+        self._quota_use: Final = quota_use
+        self._now_ms = 0
+        self.access: Final = AccessAdministration()
+        self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
+            "cluster": self._describe, "plan": self._plan, "upgrade": self._upgrade, "pause": self._pause,
+            "rebalance": self._rebalance, "member-remove": self._remove, "member-replace": self._replace,
+            "spare-after": self._spare_after, "timing": self._timing, "leader-zone": self._leader_zone,
+            "group-add": self._add_groups, "group-remove": self._remove_groups, "group-split": self._split,
+            "slot-move": self._move_slots, "quota-set": self._set_quota, "quotas": self._quotas,
+            "limits-set": self._set_limits,
+            **self.access.operations,
+        }
+
+    def run(self, now_ms: int, operation: str, arguments: list[Any]) -> Outcome:
+        """Checks a request. Raises :class:`Refusal`."""
+        self._now_ms = now_ms
+        cluster = self._cluster.state
+        if cluster is None:
+            raise Refusal("the cluster has not formed yet")
+        if operation in self.access.operations:
+            return self.access.run(cluster, operation, arguments)
+        if operation in REFUSALS and self._database() is not None:
+            raise Refusal(REFUSALS[operation])
+        if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
+            raise Refusal(
+                "the cluster has features of the former release only: run `quorate cluster upgrade`"
+            )
+        return self.operations[operation](cluster, arguments)
+
+    def _seen(self) -> Observations:
+        return self._observations(self._now_ms)
+
+    # --- The cluster --------------------------------------------------------------------------------
+
+    def _describe(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[]``: describes the nodes, and what is under way."""
+        _check(arguments, [])
+        replicas: Counter[int] = Counter()
+        leaderships: Counter[int] = Counter()
+        for group, placed in cluster.placements.items():
+            if group != SYSTEM_GROUP:
+                replicas.update([one.node for one in placed])
+                leaderships[placed[0].node] += 1
+        voters = {
+            one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER
+        }
+        up = self._connected
+        nodes = [
+            {
+                "node": node, "name": info.name, "state": NODE_STATES[cluster.members[node].state],
+                "connected": node == self._node or node in up, "replicas": replicas[node],
+                "leaderships": leaderships[node], "votes": node in voters,
+                "takes_over": cluster.members[node].takes_over or None,
+                "labels": dict(cluster.members[node].labels), "client": info.client_address,
+                "peer": info.peer_address,
+            }
+            for node, info in sorted(cluster.shard_map.nodes.items())
+        ]
+        moves = [
+            {"move": move.id, "source": move.source, "target": move.target, "slots": len(move.slots)}
+            for move in cluster.moves.values()
+        ]
+        changing = [
+            group for group, placed in cluster.placements.items()
+            if any(one.role == ReplicaRole.LEAVING for one in placed)
+        ]
+        database = self._database()
+        return Outcome({
+            **({} if database is None else {"database": database}),
+            "level": cluster.level, "paused": bool(cluster.settings.get(Setting.PAUSED)), "nodes": nodes,
+            "nodes_left": max(0, cluster.next_node - 1 - len(nodes)),
+            "groups": len(cluster.placements) - 1, "replicas": replicas_wanted(cluster),
+            "changing_groups": len(changing), "moves": moves,
+            "balancing": self._is_balancing(self._now_ms), "slots_left": slots_left(cluster),
+            "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
+            "emptied_groups": [int(group) for group in emptied_groups(cluster)],
+            "spare_after_s": spare_after_s(cluster), **describe_timing(timing_of(cluster)),
+            "leader_zone": cluster.settings.get(Setting.LEADER_ZONE),
+        })
+
+    def _plan(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[whether slots are evened out]``: lists the steps until the cluster is balanced."""
+        _check(arguments, [bool])
+        if arguments[0]:
+            cluster = cluster._replace(settings={**cluster.settings, Setting.SLOTS: EVEN})
+        steps = whole_plan(cluster, self._seen(), PLANNED_STEPS_MAX)
+        more = len(steps) >= PLANNED_STEPS_MAX
+        return Outcome({"steps": [step.reason for step in steps[:PLANNED_STEPS_MAX]], "more": more})
+
+    def _upgrade(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[level]``: switches on the features up to a level; ``[]``: those of this release.
+
+        The commands of this release name their level. A leader with an older release refuses that; it could
+        only raise the level to its own.
+        """
+        _check(arguments, [int] if arguments else [])
+        level = arguments[0] if arguments else LEVEL
+        value = {"level": max(level, cluster.level), "former": cluster.level}
+        if cluster.level >= level:
+            return Outcome(value)
+        obstacle = obstacle_to_level(cluster, self._node, self._levels, level)
+        database = self._database()
+        if not obstacle and database is not None:
+            obstacle = process_without_level(database, level)
+        if obstacle:
+            raise Refusal(obstacle)
+        return Outcome(value, [level_record(level)])
+
+    def _pause(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[whether to pause]``: pauses or resumes the balancer."""
+        _check(arguments, [bool])
+        record = setting_record(Setting.PAUSED, arguments[0] or None)
+        return Outcome({"paused": arguments[0]}, [record])
+
+    def _rebalance(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[]``: evens out the groups' slots, too."""
+        _check(arguments, [])
+        _check_running(cluster)
+        return Outcome({"started": True}, [setting_record(Setting.SLOTS, EVEN)])
+
+    # --- Nodes --------------------------------------------------------------------------------------
+
+    def _remove(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[node, whether to cancel]``: empties a node and forgets it, or lets it stay after all."""
+        _check(arguments, [int, bool])
+        member = _member(cluster, arguments[0])
+        name = cluster.shard_map.nodes[member.node].name
+        if suffix_of(name):
+            raise Refusal(
+                f"{name} is a process of {computer_of(name)}: restart that with fewer --processes, or run "
+                f"`quorate member replace {name}` if the directory of {name} is lost"
+            )
+        whole = with_its_processes(cluster, member)
+        if arguments[1]:
+            if member.state != NodeState.LEAVING:
+                raise Refusal(f"{name} is not being removed")
+            # Without a replica of group 0, a node could not serve again.
+            own = {one.node for one in cluster.placements[SYSTEM_GROUP] if one.role != ReplicaRole.LEAVING}
+            if member.node not in own:
+                raise Refusal(f"{name} has left already: add a new node in its place")
+            state = NodeState.ACTIVE
+            whole = [one for one in whole if one.node in own and one.state == NodeState.LEAVING]
+        else:
+            _check_running(cluster)
+            self._check_removal(cluster, whole)
+            state = NodeState.LEAVING
+        value = {"node": member.node, "name": name, "state": NODE_STATES[state]}
+        return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
+
+    def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
+        """Raises Refusal if the cluster cannot do without the nodes of a computer."""
+        nodes, up = cluster.shard_map.nodes, self._connected
+        name = nodes[leaving[0].node].name
+        others = [
+            member.node for member in cluster.members.values()
+            if member.state == NodeState.ACTIVE and member not in leaving
+        ]
+        if not others:
+            raise Refusal(f"{name} is the only node that keeps data: add another one first")
+        staying = {computer_of(nodes[node].name) for node in others}
+        down = [nodes[node].name for node in others if node != self._node and node not in up]
+        connected = staying - {computer_of(one) for one in down}
+        wanted = min(replicas_wanted(cluster), len(staying))
+        if len(connected) <= wanted // 2:
+            raise Refusal(f"{', '.join(down)} cannot be reached: without {name}, groups would have no quorum")
+        stuck = self._without_quorum(cluster, leaving)
+        if stuck:
+            raise Refusal(f"group {stuck[0]} has no quorum at present, so its replicas cannot change")
+
+    def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
+        """The groups that have no quorum at present, and a voter on one of the nodes."""
+        nodes, up = {member.node for member in members}, {self._node, *self._connected}
+        return without_majority(cluster, nodes, up, self._seen().voters or {})
+
+    def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins
+        under its name. A third argument, True, accepts that this gives up a group's majority."""
+        _check(arguments, [int, int, bool] if len(arguments) > 2 else [int, int])
+        _check_running(cluster)
+        old, nodes = _member(cluster, arguments[0]), cluster.shard_map.nodes
+        name = nodes[old.node].name
+        whole = with_its_processes(cluster, old)
+        is_up = any(one.node == self._node or one.node in self._connected for one in whole)
+        records: list[bytes] = []
+        if is_up and suffix_of(name):
+            raise Refusal(
+                f"{name} is a running process of {computer_of(name)}: replace that as a whole, or stop it, "
+                f"move {suffix_of(name)} out of its data directory, and keep it until all is healthy"
+            )
+        if arguments[1]:
+            new = _member(cluster, arguments[1])
+            if new in whole:
+                raise Refusal(f"{name} cannot replace itself")
+            if is_up and new.state == NodeState.ACTIVE and new.takes_over != old.node:
+                raise Refusal(
+                    f"{name} and {nodes[new.node].name} are both running members, so the cluster would only "
+                    "lose a node: start a new one (`quorate member add` tells how), then run "
+                    f"`quorate member remove {name}`"
+                )
+            if new.state not in (NodeState.ACTIVE, NodeState.SPARE):
+                raise Refusal(f"{nodes[new.node].name} is {NODE_STATES[new.state]}")
+            if new.node != self._node and new.node not in self._connected:
+                raise Refusal(f"{nodes[new.node].name} cannot be reached")
+            records.append(member_record(new, new._replace(state=NodeState.ACTIVE, takes_over=old.node)))
+        elif is_up:
+            raise Refusal(f"{name} is running: name the node that replaces it, or stop it first")
+        stuck = self._without_quorum(cluster, whole)
+        if stuck and old.state != NodeState.LOST and arguments[2:] != [True]:
+            raise Refusal(
+                f"{groups_text(stuck)} has no majority, so a new node could "
+                f"not get its data: start {name} with its old directory, or another node that is down. If "
+                "their disks are lost for good, see `quorate recover --help`. `quorate member replace "
+                f"{name} --accept-loss` gives {name} up anyway"
+            )
+        state = NodeState.LEAVING if is_up else NodeState.LOST
+        if arguments[2:] == [True] and not is_up:
+            accepted = {*cluster.settings.get(Setting.LOSS_ACCEPTED, ()), *(one.node for one in whole)}
+            records.append(setting_record(Setting.LOSS_ACCEPTED, sorted(accepted & set(cluster.members))))
+        records += [member_record(one, one._replace(state=state)) for one in whole]
+        value = {"node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck}
+        return Outcome(value, records)
+
+    def _spare_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[seconds]``: sets how long a node must be away before a spare takes its place."""
+        _check(arguments, [float])
+        seconds = arguments[0]
+        if not SPARE_AFTER_MIN_S <= seconds < math.inf:
+            raise Refusal(f"a spare waits at least {SPARE_AFTER_MIN_S} s, not {seconds:g} s")
+        return Outcome({"spare_after_s": seconds}, [setting_record(Setting.SPARE_AFTER, seconds)])
+
+    def _timing(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[election timeout, heartbeat interval]``, in milliseconds; -1 keeps one as it is."""
+        _check(arguments, [int, int])
+        timing = Timing(*[
+            old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)
+        ])
+        if objection := timing.objection():
+            raise Refusal(objection)
+        value = None if timing == USUAL else [timing.election_ms, timing.heartbeat_ms]
+        return Outcome(describe_timing(timing), [setting_record(Setting.TIMING, value)])
+
+    def _leader_zone(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[zone]``: lets the nodes of a zone lead the groups; empty: those of all zones."""
+        _check(arguments, [str])
+        zone = arguments[0] or None
+        zones = {dict(one.labels).get(ZONE, "") for one in cluster.members.values()} - {""}
+        if zone is not None and zone not in zones:
+            known = f"there are {', '.join(sorted(zones))}" if zones else "start nodes with --label zone=NAME"
+            raise Refusal(f"no node is in the zone {zone[:100]!r}: {known}")
+        return Outcome({"leader_zone": zone}, [setting_record(Setting.LEADER_ZONE, zone)])
+
+    def _set_quota(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[namespace, keys]``: limits the keys of a namespace; 0: removes all its limits."""
+        _check(arguments, [str, int])
+        namespace, keys = arguments
+        former = _limits(cluster, namespace, [keys])
+        value = {"namespace": namespace, "keys": keys, "former": former.get(Kind.KEYS), "limits": former}
+        limits = former | {Kind.KEYS: keys} if keys else {}
+        return Outcome(value, quota_records(cluster.settings, namespace, limits))
+
+    def _set_limits(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[namespace, kind, limit, …]``: limits what a namespace may use of each kind; 0: removes that
+        limit."""
+        _check(arguments, [str, *([str, int] * max(1, len(arguments) // 2))])
+        namespace, *pairs = arguments
+        changed = dict(zip(pairs[::2], pairs[1::2], strict=True))
+        former = _limits(cluster, namespace, changed.values())
+        for kind in changed:
+            if kind not in KINDS:
+                raise Refusal(f"there is no limit of {kind!r}: expected one of {', '.join(KINDS)}")
+        limits = {kind: limit for kind, limit in (former | changed).items() if limit}
+        value = {"namespace": namespace, "limits": limits, "former": former}
+        return Outcome(value, quota_records(cluster.settings, namespace, limits))
+
+    def _quotas(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[]``: lists the quotas, and what the last count found. ``quota`` is the one of keys."""
+        _check(arguments, [])
+        over, found = reached(cluster.settings), []
+        for namespace, limits in sorted(quotas(cluster.settings).items()):
+            used = self._quota_use.get(namespace, {})
+            row: dict[str, Any] = {
+                "namespace": namespace, "keys": used.get(Kind.KEYS), "quota": limits.get(Kind.KEYS),
+                "reached": namespace in over,
+            }
+            for kind in KINDS[1:]:
+                row |= {kind: used.get(kind), f"{kind}_quota": limits.get(kind)}
+            found.append(row)
+        return Outcome({"quotas": found})
+
+    # --- Groups and slots ---------------------------------------------------------------------------
+
+    def _add_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[count]``: creates groups, and gives them their share of the slots."""
+        _check(arguments, [int])
+        _check_running(cluster)
+        count = arguments[0]
+        if not 0 < count <= NEW_GROUPS_MAX:
+            raise Refusal(f"at most {NEW_GROUPS_MAX} groups can be added at a time")
+        records = self._create(cluster, count)
+        groups = [cluster.next_group + at for at in range(count)]
+        return Outcome({"groups": groups}, [*records, setting_record(Setting.SLOTS, EVEN)])
+
+    def _create(self, cluster: ClusterState, count: int) -> list[bytes]:
+        placed = place_new_group(cluster, self._seen(), count)
+        if not all(placed):
+            raise Refusal("no node can take a new group")
+        return [
+            create_group_record(GroupId(cluster.next_group + at), nodes) for at, nodes in enumerate(placed)
+        ]
+
+    def _remove_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[group that gets the slots or -1, groups…]``: empties groups and removes them. With -1, all other
+        groups share their slots. Groups that were removed before are no mistake."""
+        _check(arguments, [int] * max(2, len(arguments)))
+        _check_running(cluster)
+        target, *named = arguments
+        # Whoever repeats an interrupted command may name groups that are gone by now.
+        groups = [group for group in named if not SYSTEM_GROUP < group < cluster.next_group
+                  or group in cluster.placements]
+        for group in groups if target < 0 else [target, *groups]:
+            _check_group(cluster, group)
+        if target in groups:
+            raise Refusal(f"group {target} cannot be merged into itself")
+        emptied = emptied_groups(cluster)
+        if target in emptied:
+            raise Refusal(f"group {target} is being removed itself")
+        if groups and not set(cluster.placements) - {SYSTEM_GROUP, *emptied, *groups}:
+            raise Refusal("at least one group must remain to own the slots")
+        records = [setting_record(f"{Setting.EMPTY}{group}", max(0, target)) for group in groups]
+        return Outcome({"groups": named, "target": None if target < 0 else target}, records)
+
+    def _split(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[group]``: creates a group that gets every other slot of this one."""
+        _check(arguments, [int])
+        _check_group(cluster, arguments[0])
+        slots = cluster.shard_map.slots_of(arguments[0])[1::2]
+        if not slots:
+            raise Refusal(f"group {arguments[0]} has too few slots to be split")
+        records = [*self._create(cluster, 1), *self._moves(cluster, slots, cluster.next_group)]
+        return Outcome({"group": cluster.next_group, "slots": len(slots)}, records)
+
+    def _move_slots(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[group, first slot, last slot, …]``: moves ranges of slots to the group."""
+        _check(arguments, [int] * max(3, len(arguments) | 1))
+        target, *bounds = arguments
+        _check_group(cluster, target)
+        slots: set[int] = set()
+        for first, last in list(pairwise(bounds))[::2]:
+            if not 0 <= first <= last < SLOTS:
+                raise Refusal(f"{first}-{last} are no slots: they go from 0 to {SLOTS - 1}")
+            slots.update(range(first, last + 1))
+        for move in cluster.moves.values():
+            if move.target == target:
+                slots.difference_update(move.slots)  # The request is repeated, since its answer was lost.
+        owners = cluster.shard_map.owners
+        moving = sorted(slot for slot in slots if owners[slot] != target)
+        return Outcome({"group": target, "slots": len(moving)}, self._moves(cluster, moving, target))
+
+    def _moves(self, cluster: ClusterState, slots: Sequence[int], target: int) -> list[bytes]:
+        if cluster.settings.get(Setting.SLOTS) == EVEN or emptied_groups(cluster):
+            if cluster.settings.get(Setting.PAUSED):
+                raise Refusal(
+                    "slots are being shared out among the groups, and the balancer is paused: run "
+                    "`quorate resume`, and try again when they have moved"
+                )
+            raise Refusal("slots are being shared out among the groups: try again when that is done")
+        by_source: dict[GroupId, list[int]] = {}
+        busy = {slot for move in cluster.moves.values() for slot in move.slots}
+        for slot in slots:
+            if slot in busy:
+                raise Refusal(f"slot {slot} is already on its way to another group")
+            by_source.setdefault(cluster.shard_map.group(slot), []).append(slot)
+        records: list[bytes] = []
+        size = Limits().move_slots
+        for source, moving in by_source.items():
+            for start in range(0, len(moving), size):
+                number = cluster.next_move + len(records)
+                records.append(
+                    begin_move_record(number, source, GroupId(target), moving[start : start + size])
+                )
+        return records
+
+
+def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dict[str, int]:
+    """The present quotas of a namespace. Raises :class:`Refusal` unless these new ones can be set."""
+    if cluster.level < LEVEL_OF_ACCESS:
+        raise Refusal("the cluster has no quotas yet: run `quorate cluster upgrade` first")
+    try:
+        if check_namespace(namespace) != namespace or min(limits) < 0:
+            raise Refusal("a quota needs a namespace in NFC, and a number from 0 on")
+    except (ValueError, TooLarge) as error:
+        raise Refusal(str(error)) from None
+    return quotas(cluster.settings).get(namespace, {})
+
+
+def _check_running(cluster: ClusterState) -> None:
+    if cluster.settings.get(Setting.PAUSED):
+        raise Refusal("the balancer is paused: run `quorate resume` first")
+
+
+def _check_group(cluster: ClusterState, group: int) -> None:
+    if group == SYSTEM_GROUP:
+        raise Refusal("group 0 keeps the cluster's state, and has no slots")
+    if group not in cluster.placements:
+        raise Refusal(f"there is no group {group}")
+
+
+def _member(cluster: ClusterState, node: int) -> Member:
+    found = cluster.members.get(NodeId(node))
+    if found is None:
+        raise Refusal(f"there is no node {node}")
+    return found
+
+
+__all__ = ["ClusterAdministration", "Outcome", "Refusal"]

@@ -1,0 +1,178 @@
+"""Administrators' requests about a group, its sessions and its leadership, served by the group's leader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import Close, encode_close
+from quorate.shards.engine.admin.pending_requests import Refused, Value
+from quorate.shards.engine.admin.status import ROLES
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.messages.outbox import Outbox
+
+PAGE_SESSIONS: Final = 50
+NAMES_COUNTED_MAX: Final = 1000
+HOLDINGS_COUNTED_MAX: Final = 1000
+
+ReadBackup = Callable[[int, GroupDriver, int, int, Callable[[bytes], object]], bool]
+"""Reads a piece of a group's state, see :meth:`Backups.ask`."""
+
+
+class GroupAdministration:
+    """Serves requests about groups that this node leads."""
+
+    __slots__ = (
+        "_answered_later", "_node", "_now_ms", "_out", "_read_backup", "_reply", "_touch", "_values", "_wait",
+        "operations",
+    )
+
+    def __init__(
+        self, node: NodeId, touch: Callable[[GroupDriver], None], out: Outbox, read_backup: ReadBackup,
+        wait: Callable[[int, Origin], int], reply: Callable[[Origin, Value], None],
+    ) -> None:
+        """``wait`` lets a request wait for its record, and ``reply`` replies to one, see
+        ``pending_requests.py``."""
+        self._node: Final = node
+        self._touch: Final = touch
+        self._out: Final = out
+        self._read_backup: Final = read_backup
+        self._wait: Final = wait
+        self._reply: Final = reply
+        self._now_ms = 0
+        self._values: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
+            "group": self._group, "group-transfer": self._transfer, "sessions": self._sessions,
+            "session": self._session, "session-holds": self._holds,
+        }
+        self._answered_later: Final[dict[str, Callable[[Origin, GroupDriver, list[Any]], None]]] = {
+            "session-end": self._end_session, "backup": self._backup,
+        }
+        """Operations whose answer needs a log entry or the store."""
+        self.operations: Final = frozenset((*self._values, *self._answered_later))
+
+    def run(
+        self, now_ms: int, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]
+    ) -> None:
+        """Serves a request, with the arguments behind the group's number. Raises :class:`Refused`."""
+        self._now_ms = now_ms
+        if operation in self._answered_later:
+            self._answered_later[operation](origin, driver, arguments)
+        else:
+            self._reply(origin, self._values[operation](driver, arguments))
+
+    def _group(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+        """``[]``: describes the group as its leader sees it."""
+        return describe_replica(driver)
+
+    def _transfer(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+        """``[node]``: begins to transfer the leadership to that node. False if it leads already."""
+        if [type(item) for item in arguments] != [int]:
+            raise Refused(Code.BAD_REQUEST, "a leadership transfer needs a node id")
+        to = [replica for replica, node in driver.leadership.nodes.items() if node == arguments[0]]
+        membership = driver.replica.membership
+        if not to or to[0] not in membership.incoming:
+            text = f"node {arguments[0]} has no voting replica of group {driver.group}"
+            raise Refused(Code.BAD_REQUEST, text)
+        if to[0] == driver.replica.id:
+            return False
+        if not driver.transfer(NodeId(arguments[0])):
+            text = (
+                f"node {arguments[0]} is too far behind to lead group {driver.group}:"
+                " try again when it has caught up"
+            )
+            raise Refused(Code.UNAVAILABLE, text)
+        self._touch(driver)
+        return True
+
+    def _backup(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
+        """``[transfer, piece]``: answers with a piece of the group's state, see ``snapshots/backups.py``."""
+        if [type(item) for item in arguments] != [int, int] or min(arguments) < 0:
+            raise Refused(Code.BAD_REQUEST, "a backup needs the numbers of a transfer and a piece")
+        transfer, piece = arguments
+        if not self._read_backup(self._now_ms, driver, transfer, piece, partial(self._reply, origin)):
+            raise Refused(Code.OVERLOADED, "too many backups at once")
+
+    # --- Sessions -----------------------------------------------------------------------------------
+
+    def _sessions(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+        """``[behind]``: lists a page of the group's sessions with numbers above ``behind``, and where the
+        next page begins."""
+        if [type(item) for item in arguments] != [int]:
+            raise Refused(Code.BAD_REQUEST, "a list of sessions needs the number to continue behind")
+        page = list(islice(driver.applier.inspection.sessions_behind(arguments[0]), PAGE_SESSIONS + 1))
+        following = page[PAGE_SESSIONS - 1] if len(page) > PAGE_SESSIONS else None
+        return {
+            "sessions": [self._describe_session(driver, number) for number in page[:PAGE_SESSIONS]],
+            "behind": following,
+        }
+
+    def _session(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+        """``[session id]``: lists the session's registrations in the group. It has more than one if some came
+        with slots from other groups."""
+        return [self._describe_session(driver, number) for number in _find_session(driver, arguments)]
+
+    def _holds(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+        """``[session id]``: lists the ids of primitives in which the session holds something or waits."""
+        held: dict[bytes, None] = {}
+        for number in _find_session(driver, arguments):
+            held.update(dict.fromkeys(driver.applier.inspection.held(number, HOLDINGS_COUNTED_MAX)))
+        return list(held)
+
+    def _describe_session(self, driver: GroupDriver, number: int) -> dict[str, Any]:
+        session = driver.applier.session(number)
+        if session is None:
+            raise Refused(Code.UNAVAILABLE, "the session has just ended")
+        return {
+            "group": driver.group, "id": session.session_id.hex(), "number": number,
+            "timeout_ms": session.timeout_ms,
+            "heard_ms_ago": max(0, self._now_ms - driver.leases.heard_ms(number)),
+            "ending": driver.leases.is_expiring(number),
+            "holdings": driver.applier.inspection.holdings(number, HOLDINGS_COUNTED_MAX),
+            "waiting": driver.applier.inspection.waiting(number),
+        }
+
+    def _end_session(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
+        """``[session id]``: logs that the session's lease must not be renewed any more. False if there is no
+        such session."""
+        numbers = _find_session(driver, arguments)
+        if not numbers:
+            self._reply(origin, False)
+            return
+        record = Close(arguments[0], numbers[0])
+        logged = Origin(self._node, NodePart.ADMIN, self._wait(self._now_ms, origin))
+        driver.intake.propose(encode_close(record), record, logged, self._out)
+        self._touch(driver)
+
+
+def _find_session(driver: GroupDriver, arguments: list[Any]) -> list[int]:
+    """The numbers of a session's registrations in the group."""
+    if len(arguments) != 1 or type(arguments[0]) is not bytes:
+        raise Refused(Code.BAD_REQUEST, "a session id consists of bytes")
+    return driver.applier.inspection.sessions_of(arguments[0])
+
+
+def describe_replica(driver: GroupDriver) -> dict[str, Any]:
+    """Describes a replica on this node. Values that only a leader knows are None at followers."""
+    status, applier = driver.replica.status(), driver.applier
+    inspection = applier.inspection
+    names, more = inspection.count_names(NAMES_COUNTED_MAX)
+    replicas = [
+        {"replica": replica, "node": node, "match": status.match.get(replica)}
+        for replica, node in sorted(driver.leadership.nodes.items())
+    ]
+    sequencer = driver.leadership.nodes.get(status.sequencer)
+    return {
+        **({} if sequencer is None else {"sequencer": sequencer}),
+        "group": driver.group, "role": ROLES[status.role], "leader": driver.leader_node,
+        "term": status.term, "commit": status.commit, "applied": status.applied,
+        "first": driver.log.first_index(), "last": status.last, "revision": applier.revision,
+        "log_time_ms": applier.log_time_ms, "replicas": replicas,
+        "needs_snapshot": list(status.snapshot_needed), "sessions": inspection.session_count,
+        "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
+        "cache_bytes": applier.cache_bytes,
+    }

@@ -1,0 +1,266 @@
+"""Administrators' requests about one node, and about who holds and awaits what, for dashboards.
+
+Any node takes them. Those about a node are forwarded to it, as others are to a group's leader.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import decode_name, name_query
+from quorate.primitives.host.deduplication import Target
+from quorate.primitives.registry import names
+from quorate.primitives.wire.codec import decode_key
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision
+from quorate.primitives.wire.records import decode_answer
+from quorate.shards.engine.access.clients import Clients
+from quorate.shards.engine.admin.group_admin import describe_replica
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.surroundings import Process
+from quorate.shards.replica.system.access import Access, digest_of
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.telemetry.busiest import Sampled
+
+CLAIMS_MAX: Final = 100
+"""Holders and waiters of one partition in an answer."""
+BUSIEST_MAX: Final = 20
+"""Primitives, keys and sessions in an answer."""
+CONTENDED_MAX: Final = 100
+"""Partitions in an answer."""
+SESSIONS_MAX: Final = 1000
+NAMES_COUNTED_MAX: Final = 2000
+NAMESPACES_MAX: Final = 100
+"""The limits of a page of namespaces."""
+_KEY_CHARS_MAX: Final = 200
+
+
+PRIMITIVE: Final = struct.Struct(">HQH")
+"""In a request for what primitives use: slot and revision of an id, and the number of partitions, 0 if it is
+not partitioned."""
+
+
+class Mistake(Exception):
+    """The request has other arguments than its operation needs."""
+
+
+class Observation:
+    """Answers such requests."""
+
+    __slots__ = (
+        "_boot_id", "_clients", "_cluster", "_digest", "_groups", "_journal", "_note_cut", "_process",
+        "_sampled", "_status", "_up", "of_groups", "of_nodes", "of_this_node",
+    )
+
+    def __init__(
+        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes, clients: Clients,
+        process: Process, status: Callable[[], dict[str, Any]], journal: Callable[[int, int], dict[str, Any]],
+        busiest: Callable[[int], tuple[dict[Sampled, int], float]], *, up: Iterable[NodeId],
+        note_cut: Callable[[int, NodeId], object],
+    ) -> None:
+        """``up``: the connected peers. ``note_cut`` takes the time, and a peer that should not lead."""
+        self._up: Final = up
+        self._note_cut: Final = note_cut
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._boot_id: Final = boot_id
+        self._clients: Final = clients
+        self._process: Final = process
+        self._status: Final = status
+        self._journal: Final = journal
+        self._sampled: Final = busiest
+        self._digest: tuple[Access | None, bytes] = None, b""
+        self.of_this_node: Final[dict[str, Callable[[], dict[str, Any] | list[Any]]]] = {
+            "replicas": self._replicas, "report": process.report,
+        }
+        """By operation. They are never forwarded."""
+        self.of_nodes: Final[dict[str, Callable[[int, list[Any]], dict[str, Any]]]] = {
+            "observe": self._observe, "clients": self._describe_clients, "use": self._use,
+            "busiest": self._busiest, "view": self._view,
+        }
+        """By operation. They take the time, and the arguments behind the node's id."""
+        self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], dict[str, Any] | list[Any]]]] = {
+            "contended": self._contended, "claims": self._claims, "held": self._held,
+            "name": self._name, "namespaces": self._namespaces,
+        }
+        """By operation. They take the group that this node leads, and the arguments behind its number."""
+
+    def _replicas(self) -> list[Any]:
+        """Describes the replicas on this node."""
+        return [describe_replica(driver) for _, driver in sorted(self._groups.items())]
+
+    def _observe(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+        """``[boot, after]``: the node's status, its condition, and its journal after that entry of that
+        start. After another start it returns the whole journal."""
+        _check(arguments, [str, int])
+        boot = self._boot_id.hex()
+        waiting = [
+            [int(group), count] for group, driver in self._groups.items()
+            if driver.leads and (count := driver.applying.waiters.deferred)
+        ]
+        journal = self._journal(now_ms, arguments[1] if arguments[0] == boot else 0)
+        return {
+            "status": self._status(), "waiting": waiting, "journal": {"boot": boot, **journal},
+            **self._process.condition(),
+        }
+
+    def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+        """``[session id, …]``: the clients of these sessions that are connected to the node, by session id in
+        hexadecimal digits."""
+        _check(arguments, [bytes] * len(arguments))
+        wanted = set(arguments[:SESSIONS_MAX])
+        found = {}
+        for connection, session in self._clients.sessions.items():
+            if session in wanted:
+                caller = self._clients.caller(connection)
+                name = self._clients.name_of(connection)
+                found[session.hex()] = {"name": name, "host": caller.address, "user": caller.user}
+        return found
+
+    def _use(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+        """``[renew, primitives]``: what these primitives use in the groups that the node leads, for quotas;
+        see ``shards/node/namespace_use.py``. ``renew``: the node begins to count it again."""
+        _check(arguments, [bool, bytes])
+        renew, primitives = arguments
+        if len(primitives) % PRIMITIVE.size:
+            raise Mistake("the request has other arguments than its operation needs")
+        return dict(self._process.use_of(primitives, renew))
+
+    def _view(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+        """``[the node that asks, whether it should not lead]``: which nodes this one reaches, and which users
+        it knows; see ``shards/node/cut_links.py``."""
+        _check(arguments, [int, bool])
+        state, asking = self._cluster.state, NodeId(arguments[0])
+        if state is None:
+            raise Mistake("the cluster has not formed yet")
+        if arguments[1] and asking in state.members:
+            self._note_cut(now_ms, asking)
+        if self._digest[0] is not state.access:
+            self._digest = state.access, digest_of(state.access)
+        return {
+            "reached": list(self._up), "version": state.shard_map.version, "is_on": state.access.is_on,
+            "access": self._digest[1],
+        }
+
+    def _busiest(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+        """``[]``: the primitives, the keys and the sessions with the most calls at this node lately."""
+        _check(arguments, [])
+        found, span_s = self._sampled(now_ms * 1000)
+        primitives: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
+        keys: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
+        sessions: Counter[bytes] = Counter()
+        groups: dict[PrimitiveId, set[GroupId]] = {}
+        for one, count in found.items():
+            if one.type in names():  # Others are requests for names.
+                primitives[one.type, one.primitive, b""] += count
+                groups.setdefault(one.primitive, set()).add(one.group)
+                if one.key:
+                    keys[one.type, one.primitive, one.key] += count
+            session = one.session or self._clients.sessions.get(one.connection)
+            if session:
+                sessions[session] += count
+
+        def listed(counted: Counter[tuple[int, PrimitiveId, bytes]]) -> list[dict[str, Any]]:
+            return [
+                {
+                    "id": list(primitive), "name": self._name_in(groups[primitive], primitive),
+                    "type": names()[type_], "key": _key(key), "calls_s": round(count / span_s, 1),
+                } for (type_, primitive, key), count in counted.most_common(BUSIEST_MAX)
+            ]
+
+        return {
+            "primitives": listed(primitives), "keys": listed(keys),
+            "sessions": [
+                {"session": session.hex(), "calls_s": round(count / span_s, 1)}
+                for session, count in sessions.most_common(BUSIEST_MAX)
+            ],
+        }
+
+    def _name_in(self, groups: Iterable[GroupId], primitive: PrimitiveId) -> list[str] | None:
+        """Namespace and name, if one of these groups has the name and a replica here."""
+        drivers = (self._groups.get(group) for group in groups)
+        found = (self._name_of(driver, primitive) for driver in drivers if driver is not None)
+        return next((name for name in found if name is not None), None)
+
+    def _contended(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+        """``[]``: the partitions for which sessions wait, with those sessions and the ones that hold them."""
+        _check(arguments, [])
+        inspection = driver.applier.inspection
+        found = [
+            self._describe(driver, target)
+            for target in inspection.waited_for(driver.applying.waiters.places(), CONTENDED_MAX)
+        ]
+        return [one for one in found if any(claim["waits"] for claim in one["claims"])]
+
+    def _held(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+        """``[session id]``: the partitions in which the session holds something or waits."""
+        _check(arguments, [bytes])
+        held = driver.applier.inspection.held_by(arguments[0], CONTENDED_MAX)
+        return [self._describe(driver, target) for target in held]
+
+    def _describe(self, driver: GroupDriver, target: Target) -> dict[str, Any]:
+        slot, primitive, partition = target
+        inspection = driver.applier.inspection
+        return {
+            "slot": slot, "id": list(primitive), "partition": partition,
+            "type": names().get(inspection.type_of(target), ""), "name": self._name_of(driver, primitive),
+            "claims": self._listed(driver, target),
+        }
+
+    def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+        """``[slot, slot of the primitive's id, its revision, partition]``: who holds and awaits what in that
+        partition."""
+        _check(arguments, [int] * 4)
+        slot, place, revision, partition = arguments
+        return self._listed(driver, (slot, PrimitiveId(place, Revision(revision)), partition))
+
+    def _listed(self, driver: GroupDriver, target: Target) -> list[dict[str, Any]]:
+        return [
+            {
+                "session": session.hex(), "waits": claim.waits, "what": claim.what, "key": _key(claim.key),
+                "number": claim.number,
+            }
+            for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)
+        ]
+
+    def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+        """``[slot, revision]``: namespace and name of the primitive, if its name is in the group;
+        otherwise nothing."""
+        _check(arguments, [int] * 2)
+        slot, revision = arguments
+        return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
+
+    def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> dict[str, Any]:
+        """``[start]``: counts a page of the group's names by namespace, and says where the next starts."""
+        _check(arguments, [bytes])
+        inspection = driver.applier.inspection
+        counted, following = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)
+        return {"namespaces": counted, "following": following}
+
+    def _name_of(self, driver: GroupDriver, primitive: PrimitiveId) -> list[str] | None:
+        shard_map = self._cluster.shard_map
+        if shard_map is None or primitive.slot >= SLOTS:
+            return None
+        query = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
+        code, _, result = decode_answer(driver.applier.query(query))
+        if code != Code.OK:
+            return None  # Its name is in another group.
+        namespace, _, name = decode_name(result)
+        return [namespace, name]
+
+
+def _check(arguments: list[Any], types: list[type]) -> None:
+    if [type(one) for one in arguments] != types or any(type(one) is int and one < 0 for one in arguments):
+        raise Mistake("the request has other arguments than its operation needs")
+
+
+def _key(key: bytes) -> str:
+    """The key of a map, shortened."""
+    if not key:
+        return ""
+    found = decode_key(key)
+    text = found if isinstance(found, str) else repr(found)
+    return text if len(text) <= _KEY_CHARS_MAX else text[: _KEY_CHARS_MAX - 1] + "…"

@@ -1,0 +1,226 @@
+"""Administrators' requests under way, and the replies to them.
+
+A request waits for the reply of another node, for its record to be applied, or until this node knows that its
+state is the present one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, ProtocolError, TooLarge
+from quorate.primitives.wire.codec import encode_value, pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
+from quorate.primitives.wire.records import decode_answer
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.shards.engine.admin.audited_requests import READING
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import Origin, SendToPeer
+from quorate.shards.replica.messages.request_faults import contain
+from quorate.shards.replica.messages.wire import SectionKind, section
+
+WAIT_MS: Final = 5000
+UNDER_WAY_MAX: Final = 256
+"""Requests that wait at a node."""
+NAME_CHARS_SHOWN: Final = 40
+TEXT_CHARS_MAX: Final = 1000
+"""Length of the text in a reply from another node."""
+REFUSED: Final = "this node does not lead the group"
+UNANSWERED: Final = "the group's leader did not answer"
+UNKNOWN: Final = "the group's leader did not answer in time; the change may or may not have taken effect"
+PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
+"""A larger answer goes to another node in pieces, under the negative of its request's number. The reply
+``IN_PIECES`` follows, with the answer's size. An older node ignores the pieces, and passes on that error."""
+IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
+_ITSELF: Final = -1
+"""The connection of requests by this node itself."""
+
+Value = dict[str, Any] | list[Any] | bool | bytes
+
+
+class Refused(Exception):
+    """A refusal, with a code and a text for the client."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(text)
+        self.code: Final = code
+        self.text: Final = text
+
+
+class Waiting:
+    """A request that waits."""
+
+    __slots__ = ("asked", "changes", "deadline_ms", "origin", "pieces", "section", "untried", "value")
+
+    def __init__(
+        self, origin: Origin, deadline_ms: int, value: bytes, changes: int,
+        asked: tuple[GroupId, str, list[Any]] | None,
+    ) -> None:
+        self.origin: Final = origin
+        """Where the reply goes."""
+        self.deadline_ms: Final = deadline_ms
+        self.pieces: Final[list[bytes]] = []
+        """Of a large answer from another node."""
+        self.value: Final = value
+        """The reply once the record is applied; empty for true."""
+        self.changes: Final = changes
+        """How many records the request may have logged by the time of its reply. With none, a missing reply
+        means that nothing has changed."""
+        self.asked: Final = asked
+        """The group, operation and arguments of a request that begins once the state is known to be the
+        present one."""
+        self.section = b""
+        self.untried: list[NodeId] = []
+        """The nodes that get the ``section`` of a forwarded request in turn, until one leads the group."""
+
+
+class UnderWay:
+    """The requests under way at one node."""
+
+    __slots__ = (
+        "_alarm", "_audited", "_next", "_node", "_own", "_send_to_client", "_send_to_peer", "_waiting",
+    )
+
+    def __init__(
+        self, node: NodeId, boot_id: bytes, send_to_client: Callable[[int, bytes], None],
+        send_to_peer: SendToPeer, alarm: Callable[[str], object],
+        audited: Callable[[int, int, int, str], None],
+    ) -> None:
+        """``audited`` gets connection, request, code and text of each reply to a client of this node."""
+        self._node: Final = node
+        self._send_to_client: Final = send_to_client
+        self._send_to_peer: Final = send_to_peer
+        self._alarm: Final = alarm
+        self._audited: Final = audited
+        self._own: dict[int, Callable[[int, bytes], object]] = {}
+        """What takes the replies to requests of this node itself, by number."""
+        self._waiting: dict[int, Waiting] = {}
+        # A former boot's forwarded requests must not take replies to this one's.
+        self._next = int.from_bytes(boot_id[:4], "big") << 24
+
+    # --- What waits ---------------------------------------------------------------------------------
+
+    def add_own(self, answered: Callable[[int, bytes], object]) -> Origin:
+        """Adds a request of this node itself. ``answered`` gets code and value of the reply."""
+        self._next += 1
+        self._own[self._next] = answered
+        return Origin(self._node, _ITSELF, self._next)
+
+    def wait(
+        self, now_ms: int, origin: Origin, value: bytes = b"", *, changes: int = 1,
+        asked: tuple[GroupId, str, list[Any]] | None = None,
+    ) -> int:
+        """Lets a request wait, see :class:`Waiting`. Returns its number here. Raises :class:`Refused`."""
+        if len(self._waiting) >= UNDER_WAY_MAX:
+            raise Refused(Code.OVERLOADED, "too many administrative requests are under way")
+        self._next += 1
+        self._waiting[self._next] = Waiting(origin, now_ms + WAIT_MS, value, changes, asked)
+        return self._next
+
+    def take(self, number: int) -> Waiting | None:
+        """Takes out a request that need not wait any more; None if its time was over."""
+        return self._waiting.pop(number, None)
+
+    def forward(
+        self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
+    ) -> None:
+        """Forwards a request to the first of these nodes that takes it. Raises :class:`Refused`."""
+        number = self.wait(now_ms, origin, changes=int(operation not in READING))
+        try:
+            asked = pack([number, operation, *arguments])
+        except TooLarge as error:
+            del self._waiting[number]
+            raise Refused(Code.BAD_REQUEST, str(error)) from None
+        waiting = self._waiting[number]
+        waiting.section, waiting.untried = section(SectionKind.ADMIN, asked), nodes[1:]
+        self._send_to_peer(nodes[0], Priority.LOG, waiting.section)
+
+    def tick(self, now_ms: int) -> None:
+        """Fails requests that had no answer in time."""
+        for number in [number for number, one in self._waiting.items() if now_ms >= one.deadline_ms]:
+            waiting = self._waiting.pop(number)
+            code, text = (Code.LOST, UNKNOWN) if waiting.changes else (Code.UNAVAILABLE, UNANSWERED)
+            self._send(waiting.origin, code, text, b"")
+
+    # --- Replies ------------------------------------------------------------------------------------
+
+    def reply(self, origin: Origin, value: Value) -> None:
+        """Replies to a request that has succeeded."""
+        try:
+            data = encode_value(value)
+        except TooLarge as error:
+            self._send(origin, Code.TOO_LARGE, f"the answer is too large: {error}", b"")
+        else:
+            self._send(origin, Code.OK, "", data)
+
+    def refuse(self, origin: Origin, refused: Refused) -> None:
+        """Replies to a request that was refused."""
+        self._send(origin, refused.code, refused.text, b"")
+
+    def fail(self, origin: Origin, operation: str, error: Exception) -> None:
+        """Replies to a request at which something unexpected has failed."""
+        text = contain(self._alarm, f"the request {operation[:NAME_CHARS_SHOWN]!r}", error)
+        self._send(origin, Code.BAD_REQUEST, text, b"")
+
+    def logged(self, waiting: Waiting, answer: bytes) -> None:
+        """Replies to a request after the answer to its last record."""
+        origin = waiting.origin
+        if answer[0] == Code.OK:
+            self._send(origin, Code.OK, "", waiting.value or encode_value(True))
+        elif answer[0] == Code.CONDITION:
+            self._send(origin, Code.BAD_REQUEST, decode_answer(answer).result.decode(errors="replace"), b"")
+        elif answer[0] == Code.SESSION_LOST:
+            self._send(origin, Code.OK, "", encode_value(False))
+        elif answer[0] == Code.LOST or waiting.changes > 1:
+            self._send(origin, Code.LOST, UNKNOWN, b"")
+        else:
+            self._send(origin, Code.UNAVAILABLE, REFUSED, b"")
+
+    def replied(self, payload: bytes) -> None:
+        """Passes on the reply to a forwarded request. Raises ProtocolError."""
+        reply = decode_section(payload)
+        if [type(item) for item in reply] != [int, int, str, bytes]:
+            raise ProtocolError("a malformed ADMIN_REPLY section")
+        number, code, text, value = reply
+        waiting = self._waiting.get(abs(number))
+        if waiting is None:
+            return
+        if number < 0:
+            waiting.pieces.append(value)
+        elif waiting.untried and (code, text) == (Code.UNAVAILABLE, REFUSED):
+            self._send_to_peer(waiting.untried.pop(0), Priority.LOG, waiting.section)
+        elif (code, text) == (Code.TOO_LARGE, IN_PIECES):
+            whole = b"".join(waiting.pieces)
+            if value == pack([len(whole)]):  # Else a piece was lost, and the request's time will run out.
+                del self._waiting[number]
+                self._send(waiting.origin, Code.OK, "", whole)
+        else:
+            del self._waiting[number]
+            self._send(waiting.origin, code, text[:TEXT_CHARS_MAX], value)
+
+    def _send(self, origin: Origin, code: int, text: str, value: bytes) -> None:
+        node, connection, request = origin
+        if node != self._node:
+            replies = [[request, code, text, value]]
+            if len(value) > PIECE_BYTES:
+                starts = range(0, len(value), PIECE_BYTES)
+                replies = [[-request, code, "", value[at : at + PIECE_BYTES]] for at in starts]
+                replies.append([request, Code.TOO_LARGE, IN_PIECES, pack([len(value)])])
+            for reply in replies:
+                self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN_REPLY, pack(reply)))
+        elif connection == _ITSELF:
+            self._own.pop(request)(code, value)
+        else:
+            self._audited(connection, request, code, text)
+            frame = encode_control(FrameKind.ADMIN_REPLY, [request, code, text], value)
+            self._send_to_client(connection, frame)
+
+
+def decode_section(payload: bytes) -> list[Any]:
+    """The items of a section. Raises ProtocolError."""
+    try:
+        return unpack(payload)
+    except ValueError as error:
+        raise ProtocolError(f"a malformed section: {error}") from error

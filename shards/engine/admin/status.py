@@ -1,0 +1,176 @@
+"""A node's status, for ``quorate status`` and for programs that wait until the node serves."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.raftgroup.types import Role
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import denial_of
+from quorate.shards.engine.balancing.planner import spare_after_s
+from quorate.shards.engine.balancing.rules import Rules
+from quorate.shards.engine.jobs.member_steps import is_as_placed
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.system.access import NO_ACCESS
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.orderings import ordering_of
+from quorate.shards.replica.system.state import Setting
+
+ADDRESSES_SHOWN_MAX: Final = 20
+ROLES: Final = {
+    Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
+    Role.LEADER: "leader",
+}
+GROUPS_SHOWN_MAX: Final = 4096
+"""An answer has room for so many groups. The others are counted."""
+ALARMS_SHOWN_MAX: Final = 256
+
+
+class Status:
+    """Describes a node."""
+
+    __slots__ = (
+        "_callers", "_cluster", "_connected", "_differing", "_figures", "_groups", "_is_ready", "_levels",
+        "_node", "_snapshots",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
+        up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], callers: Mapping[int, Caller],
+        figures: Callable[[], dict[str, Any]], snapshots: Callable[[GroupId], list[dict[str, Any]]],
+        differing: Callable[[], list[dict[str, Any]]], is_ready: Callable[[], bool],
+    ) -> None:
+        """``figures`` returns what the node has counted since its start, by the names in the status.
+        ``snapshots`` describes a group's transfers, and ``differing`` the groups whose replicas differ."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._levels: Final = levels
+        self._callers: Final = callers
+        self._figures: Final = figures
+        self._snapshots: Final = snapshots
+        self._differing: Final = differing
+        self._is_ready: Final = is_ready
+
+    def describe(self) -> dict[str, Any]:
+        """Returns the status as plain values by name, documented in ``docs/cli.md``."""
+        cluster, shard_map, here = self._cluster.state, self._cluster.shard_map, self._node
+        groups = self._groups
+        slots: Counter[int] = Counter() if shard_map is None else Counter(shard_map.owners)
+        shown = sorted(groups)[:GROUPS_SHOWN_MAX]
+        return {
+            "node": here,
+            "ready": self._is_ready(),
+            "cluster": None if shard_map is None else shard_map.cluster_id.hex(),
+            "map_version": None if shard_map is None else shard_map.version,
+            "level": None if cluster is None else cluster.level,
+            "ordering": None if cluster is None else ordering_of(cluster),
+            "spare_after_s": None if cluster is None else spare_after_s(cluster),
+            "nodes": [] if shard_map is None else list(map(self._describe_node, shard_map.nodes.values())),
+            **self._figures(),
+            "groups": [self._describe_group(groups[group], slots[group]) for group in shown],
+            "alarms": self._alarms(),
+            "differing": self._differing()[:ALARMS_SHOWN_MAX],
+            "backup": None if cluster is None else cluster.settings.get(Setting.BACKUP),
+            "groups_left_out": len(groups) - len(shown),
+            **self._placements(),
+            **self._without_user(),
+        }
+
+    def _placements(self) -> dict[str, Any]:
+        """The groups led here whose voters break a rule, and those whose members are changing. Only a leader
+        knows whether the voters that group 0 has placed vote yet."""
+        cluster = self._cluster.state
+        misplaced: dict[str, list[int]] = {}
+        changing: list[int] = []
+        if cluster is not None and cluster.level >= LEVEL_OF_CHANGES:
+            rules = Rules(cluster)
+            for group, driver in self._groups.items():
+                placed = cluster.placements.get(group) if driver.leads else None
+                if placed is None:
+                    continue
+                members, nodes = driver.replica.membership, driver.leadership.nodes
+                if rule := rules.broken(group, [nodes[one] for one in members.incoming if one in nodes]):
+                    misplaced.setdefault(rule, []).append(group)
+                if not is_as_placed(members, placed):
+                    changing.append(group)
+        return {"misplaced": misplaced, "changing": changing}
+
+    def _describe_node(self, info: NodeInfo) -> dict[str, Any]:
+        """Describes a node of the cluster, as this one sees it."""
+        is_here = info.id == self._node
+        levels = OWN_LEVELS if is_here else self._levels.get(info.id)
+        return {
+            "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
+            "connected": is_here or info.id in self._connected,
+            "level": None if levels is None else levels.highest,
+        }
+
+    def _describe_group(self, driver: GroupDriver, slots: int) -> dict[str, Any]:
+        status = driver.replica.status()
+        revision, sessions, memory_bytes = driver.applying.summary()
+        return {
+            "group": driver.group,
+            "replica": status.id,
+            "role": ROLES[status.role],
+            "leader": driver.leader_node,
+            "term": status.term,
+            "commit": status.commit,
+            "applied": status.applied,
+            "first": driver.log.first_index(),
+            "last": status.last,
+            "snapshots": self._snapshots(driver.group),
+            "revision": revision,
+            "sessions": sessions,
+            "memory_bytes": memory_bytes,
+            "slots": slots,
+        }
+
+    def _alarms(self) -> list[dict[str, Any]]:
+        """The users' machines that are stopped because their replicas differ."""
+        alarms = []
+        for group, driver in sorted(self._groups.items()):
+            applier = driver.applying.opened
+            if applier is not None:
+                alarms += [
+                    {"group": group, "machine": one.name, "class": one.kind, "differs": one.differs}
+                    for one in applier.comparing.alarms
+                ]
+        return alarms[:ALARMS_SHOWN_MAX]
+
+    def _without_user(self) -> dict[str, dict[str, int]]:
+        """The clients that access control would refuse, with their number of connections: by address, and by
+        the name in their certificate if they have one."""
+        cluster = self._cluster.state
+        access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
+        found = [one for one in self._callers.values() if denial_of(access, one) is not None]
+        addresses = Counter(one.address for one in found)
+        names = Counter(one.user for one in found if one.user and not one.token)
+        return {
+            "without_user": dict(addresses.most_common(ADDRESSES_SHOWN_MAX)),
+            "unknown_names": dict(names.most_common(ADDRESSES_SHOWN_MAX)),
+        }
+
+
+def encode_status(status: dict[str, Any]) -> bytes:
+    """Encodes a status for an answer. While it is too large, half of the remaining hashes are left out;
+    ``hashes_left_out`` counts them."""
+    while True:
+        try:
+            return encode_value(status)
+        except TooLarge:
+            hashes = status.get("hashes", ())
+            if not hashes:
+                raise
+            kept = len(hashes) // 2
+            left_out = status.get("hashes_left_out", 0) + len(hashes) - kept
+            status = {**status, "hashes": hashes[:kept], "hashes_left_out": left_out}

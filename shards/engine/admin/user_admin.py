@@ -1,0 +1,267 @@
+"""Administrators' requests about users, their roles and their tokens, served by the leader of group 0.
+
+The node that an administrator is connected to puts in front of the arguments who that is: the name of the
+user, and the id of the token that the client has shown. Both are empty for a client without a user.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.host.requests import NAMES
+from quorate.primitives.levels import LEVEL_OF_ACCESS
+from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.primitives.wire.records import Type
+from quorate.primitives.wire.together import KEY, SEPARATOR, split_name
+from quorate.shards.engine.admin.outcome import Outcome, Refusal, check_types
+from quorate.shards.replica.system.access import (
+    ADMIN_ROLE,
+    ANY_TYPE,
+    EVERYTHING,
+    EXPIRY,
+    RIGHTS,
+    Access,
+    Grant,
+    Right,
+    Token,
+)
+from quorate.shards.replica.system.records import (
+    expiry_record,
+    revoke_record,
+    role_record,
+    switch_record,
+    token_record,
+    user_record,
+)
+from quorate.shards.replica.system.state import ClusterState
+
+TOKENS_MAX: Final = 10_000
+USERS_MAX: Final = 10_000
+ROLES_MAX: Final = 1000
+GRANTS_MAX: Final = 200
+"""Grants of one role."""
+NOTE_CHARS_MAX: Final = 200
+TOKEN_ID: Final = re.compile(r"[a-z0-9]{8,32}")
+_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,5},t=\d,p=[1-4]\$[\w+/]{16,64}\$[\w+/]{22,99}", re.ASCII)
+"""Parameters that a node can check in a fraction of a second."""
+_TYPES: Final = {name: number for number, name in NAMES.items() if number > Type.SYSTEM}
+_LOCKED_OUT: Final = (
+    "no administrator could get in after that: first give the role admin to another user with a token"
+)
+
+
+class AccessAdministration:
+    """Each operation takes the cluster's state, and the arguments behind those that say who asks."""
+
+    __slots__ = ("_token", "_user", "operations")
+
+    def __init__(self) -> None:
+        self._user = self._token = ""
+        """Who asks."""
+        self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
+            "access": self._list, "access-switch": self._switch, "user-set": self._set_user,
+            "user-remove": self._remove_user, "role-set": self._set_role, "role-remove": self._remove_role,
+            "token-add": self._add_token, "token-revoke": self._revoke,
+        }
+
+    def run(self, cluster: ClusterState, operation: str, arguments: list[Any]) -> Outcome:
+        """Checks a request. Raises :class:`~quorate.shards.engine.admin.outcome.Refusal`."""
+        if cluster.level < LEVEL_OF_ACCESS:
+            raise Refusal(
+                "the cluster has no users yet: upgrade all nodes, then run `quorate cluster upgrade`"
+            )
+        check_types(arguments[:2], [str, str])
+        self._user, self._token = arguments[:2]
+        return self.operations[operation](cluster, arguments[2:])
+
+    # --- Access control as a whole ------------------------------------------------------------------
+
+    def _list(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[]``: describes users, roles and tokens."""
+        check_types(arguments, [])
+        access, expires = cluster.access, cluster.access.expires
+        tokens = Counter(token.user for token in access.tokens.values())
+        roles = {ADMIN_ROLE: (EVERYTHING,), **access.roles}
+        return Outcome({
+            "on": access.is_on,
+            "you": self._user,
+            "your_token": self._token,
+            "users": [
+                {"name": name, "roles": list(roles), "tokens": tokens[name]}
+                for name, roles in sorted(access.users.items())
+            ],
+            "roles": [_told(role, grant) for role, grants in sorted(roles.items()) for grant in grants],
+            "tokens": [
+                {
+                    "id": token.id, "user": token.user, "created": token.created_s,
+                    "expires": expires.get(token.id), "note": token.note,
+                }
+                for token in sorted(access.tokens.values(), key=lambda token: (token.user, token.created_s))
+            ],
+        })
+
+    def _switch(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[whether it is on]``: switches access control on, if the one who asks stays an administrator, or
+        off."""
+        check_types(arguments, [bool])
+        on, access = arguments[0], cluster.access
+        if on and not access.is_administrator(self._user):
+            who = f"{self._user} is no administrator" if self._user else "you have shown no token"
+            raise Refusal(
+                f"{who}, so you could lock yourself out: run this with the token of a user who has the role "
+                f"{ADMIN_ROLE}"
+            )
+        return Outcome({"on": on}, [] if access.is_on == on else [switch_record(on=on)])
+
+    def _check_administrators(self, after: Access) -> None:
+        """Raises Refusal if access control is on and nobody could switch it off after a change."""
+        if not after.is_on:
+            return
+        has_come_in = self._token in after.tokens if self._token else bool(self._user)
+        if has_come_in and after.is_administrator(self._user):
+            return
+        if not any(after.is_administrator(user) for user in {token.user for token in after.tokens.values()}):
+            raise Refusal(_LOCKED_OUT)
+
+    # --- Users --------------------------------------------------------------------------------------
+
+    def _set_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[name, [role, …]]``: creates a user, or replaces the roles."""
+        check_types(arguments, [str, list])
+        access, name, roles = cluster.access, _checked(arguments[0], "user"), arguments[1]
+        for role in roles:
+            if role != ADMIN_ROLE and role not in access.roles:
+                raise Refusal(f"there is no role {role}; `quorate role set` creates one")
+        if name not in access.users and len(access.users) >= USERS_MAX:
+            raise Refusal(f"the cluster has {USERS_MAX} users already")
+        wanted = tuple(dict.fromkeys(roles))
+        self._check_administrators(access._replace(users={**access.users, name: wanted}))
+        return Outcome({"name": name, "roles": list(wanted)}, [user_record(name, wanted)])
+
+    def _remove_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[name]``: removes a user with all tokens."""
+        check_types(arguments, [str])
+        access, name = cluster.access, arguments[0]
+        if name not in access.users:
+            return Outcome({"name": name, "removed": False})
+        users = {user: roles for user, roles in access.users.items() if user != name}
+        tokens = {id: token for id, token in access.tokens.items() if token.user != name}
+        self._check_administrators(access._replace(users=users, tokens=tokens))
+        ended = [expiry_record(id, None) for id in access.tokens if id not in tokens and id in access.expires]
+        return Outcome({"name": name, "removed": True}, [user_record(name, None), *ended])
+
+    # --- Roles --------------------------------------------------------------------------------------
+
+    def _set_role(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[role, right, namespace or null, type or "", name, whether it is a prefix]``: sets the right for
+        one scope. The right ``none`` removes it."""
+        check_types([*arguments[:2], *arguments[3:]], [str, str, str, str, bool])
+        role, right, namespace, type_, name, is_prefix = arguments
+        _check_role(role)
+        if type_ and type_ not in _TYPES:
+            raise Refusal(f"there is no type {type_}; the types are {', '.join(sorted(_TYPES))}")
+        numbers = {text: number for number, text in RIGHTS.items()} | {"none": Right.NONE}
+        if right not in numbers:
+            raise Refusal(f"{right} is no right; expected read, write, admin or none")
+        if namespace is not None:
+            namespace = _checked(namespace, "namespace")
+        key, own = split_name(name)
+        if key is not None:
+            name = _checked(key, KEY) + SEPARATOR + (_checked(own, "name") if own or not is_prefix else "")
+        elif name or not is_prefix:
+            name = _checked(name, "name")
+        grant = Grant(numbers[right], namespace, _TYPES.get(type_, ANY_TYPE), name, is_prefix)
+        access = cluster.access
+        if role not in access.roles and len(access.roles) >= ROLES_MAX:
+            raise Refusal(f"the cluster has {ROLES_MAX} roles already")
+        grants = [one for one in access.roles.get(role, ()) if one.scope != grant.scope]
+        if grant.right:
+            grants.append(grant)
+        if len(grants) > GRANTS_MAX:
+            raise Refusal(f"the role {role} has {GRANTS_MAX} rights already: use prefixes, or another role")
+        self._check_administrators(access._replace(roles={**access.roles, role: tuple(grants)}))
+        try:
+            return Outcome(_told(role, grant), [role_record(role, grants)])
+        except TooLarge:
+            raise Refusal(f"the role {role} has too many long names: use prefixes, or another role") from None
+
+    def _remove_role(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[role]``: removes a role that no user has."""
+        check_types(arguments, [str])
+        role, access = arguments[0], cluster.access
+        _check_role(role)
+        users = [user for user, roles in sorted(access.users.items()) if role in roles]
+        if users:
+            shown = ", ".join(users[:5]) + (f" and {len(users) - 5} more" if len(users) > 5 else "")
+            raise Refusal(f"{shown} still have the role {role}: `quorate user set` gives them other roles")
+        if role not in access.roles:
+            return Outcome({"role": role, "removed": False})
+        return Outcome({"role": role, "removed": True}, [role_record(role, None)])
+
+    # --- Tokens -------------------------------------------------------------------------------------
+
+    def _add_token(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[id, user, hash, seconds since 1970, note]``, perhaps with the time of its end behind: adds a
+        token. The client has made it, so that it leaves the client's computer only when it is used."""
+        check_types(arguments, [str, str, str, int, str, int][: max(5, len(arguments))])
+        token, access = Token(*arguments[:5]), cluster.access
+        if token.user not in access.users:
+            raise Refusal(f"there is no user {token.user}; `quorate user set` creates one")
+        if not TOKEN_ID.fullmatch(token.id) or not _HASH.fullmatch(token.hash):
+            raise Refusal("the token's id or hash is not of the expected form: use `quorate token create`")
+        if len(token.note) > NOTE_CHARS_MAX or not 0 <= token.created_s < 1 << 40:
+            raise Refusal(f"a note has at most {NOTE_CHARS_MAX} characters")
+        if access.tokens.get(token.id, token) != token:
+            raise Refusal("there is another token with this id")
+        if len(access.tokens) >= TOKENS_MAX:
+            raise Refusal(
+                f"the cluster has {TOKENS_MAX} tokens already: revoke those that have expired or are not in "
+                "use (`quorate token ls`)"
+            )
+        records = [token_record(token)]
+        if len(arguments) > 5:
+            if arguments[5] <= token.created_s:
+                raise Refusal("the token would expire before it is created")
+            if arguments[5] >= 1 << 40:
+                raise Refusal("that is too long: without --expires a token is valid until it is revoked")
+            records.insert(0, expiry_record(token.id, arguments[5]))  # First, so that it surely expires.
+        return Outcome({"id": token.id, "user": token.user}, records)
+
+    def _revoke(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[id]``: revokes a token."""
+        check_types(arguments, [str])
+        id, access = arguments[0], cluster.access
+        if id not in access.tokens:
+            return Outcome({"id": id, "revoked": False})
+        tokens = {other: token for other, token in access.tokens.items() if other != id}
+        self._check_administrators(access._replace(tokens=tokens))
+        records = [revoke_record(id)]
+        if EXPIRY + id in cluster.settings:
+            records.append(expiry_record(id, None))
+        return Outcome({"id": id, "user": access.tokens[id].user, "revoked": True}, records)
+
+
+def _told(role: str, grant: Grant) -> dict[str, Any]:
+    """A right as a record for people. None stands for all."""
+    return {
+        "role": role, "right": RIGHTS.get(grant.right, "none"), "namespace": grant.namespace,
+        "type": NAMES.get(grant.type) if grant.type else None,
+        "name": None if grant.is_prefix else grant.name, "prefix": grant.name if grant.is_prefix else None,
+    }
+
+
+def _check_role(role: str) -> None:
+    if _checked(role, "role") == ADMIN_ROLE:
+        raise Refusal(f"the role {ADMIN_ROLE} always permits everything, and stays as it is")
+
+
+def _checked(name: str, what: str) -> str:
+    """``name`` in normal form. Raises Refusal if it is no valid name."""
+    try:
+        return check_namespace(name) if what == "namespace" else check_name(name, what)
+    except (ValueError, TooLarge) as error:
+        raise Refusal(str(error)) from None

@@ -1,0 +1,179 @@
+"""Runs the planner on the leader of group 0, and logs its steps.
+
+Everything that must survive is in group 0, so a new leader simply goes on. The leader asks all nodes for
+reports and plans a little later. While something changes it does so every second, and otherwise seldom.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.shards.engine.balancing.planner import plan_members
+from quorate.shards.engine.balancing.reports import Reporter, decode_report
+from quorate.shards.engine.balancing.slots import SlotPlanner
+from quorate.shards.engine.balancing.steps import Limits, Observations, Step
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import NodePart, SendRequest, SendToPeer
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.state import ClusterState, Setting
+
+REST_MS: Final = 30_000
+"""Interval between plans while the cluster is as it should be."""
+AWAY_MS: Final = 5000
+"""The same while a node is away, which a spare may have to replace."""
+BUSY_MS: Final = 3000
+"""Time after the last change until the balancer rests."""
+GROUPS_FOR_ONE_MORE: Final = 250
+"""A node with many replicas may receive more at a time: one more for so many."""
+
+
+class Balancer:
+    """This node's part in balancing the cluster."""
+
+    __slots__ = (
+        "_asked", "_away", "_busy_until_ms", "_cluster", "_connected", "_groups", "_load", "_next_ms",
+        "_node", "_note", "_reporter", "_rests", "_send", "_send_request", "_settings", "_slots",
+        "_slots_version", "_unfinished", "_version", "_voters",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
+        up: Mapping[NodeId, bytes], send: SendToPeer, note: Callable[[str], object], settings: EngineSettings,
+        send_request: SendRequest, unfinished: Callable[[], list[GroupId]],
+    ) -> None:
+        """``note`` takes a line for the node's log. ``unfinished`` returns the groups led here that do not
+        have the members that they should have."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._send: Final = send
+        self._note: Final = note
+        self._settings: Final = settings
+        self._send_request: Final = send_request
+        self._unfinished: Final = unfinished
+        self._reporter: Final = Reporter(cluster, groups)
+        self._next_ms = 0
+        self._busy_until_ms = 0
+        self._version = -1
+        """The version of the last state that was looked at."""
+        self._slots: Final = SlotPlanner()
+        self._slots_version = -1
+        """The version of the last state for which moves of slots were planned."""
+        self._asked = False
+        """Whether nodes were asked for reports since the last plan."""
+        self._rests = False
+        """Whether it plans seldom, until the state changes."""
+        self._away: dict[NodeId, int] = {}
+        """Since when each node has been away, as far as this leader knows."""
+        self._voters: dict[GroupId, int] = {}
+        self._load: dict[GroupId, tuple[int, int]] = {}
+        """The last two reports of each group's load."""
+
+    # --- Every node ---------------------------------------------------------------------------------
+
+    def asked(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """The leader of group 0 asks for reports."""
+        for report in self._reporter.reports(now_ms, self._unfinished()):
+            self._send(node, Priority.LOG, section(SectionKind.REPORT, report))
+
+    # --- The leader of group 0 ----------------------------------------------------------------------
+
+    def reported(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Takes a node's report. Raises ProtocolError."""
+        for group, voters, load in decode_report(payload):
+            self._voters[group] = voters
+            former = self._load.get(group)
+            if load or former is not None:
+                self._load[group] = (0 if former is None else former[1], load)
+
+    def observations(self, now_ms: int) -> Observations:
+        """What this leader knows. A load counts once it lasts for two reports."""
+        away_s = {node: (now_ms - since_ms) / 1000 for node, since_ms in self._away.items()}
+        load = {group: min(pair) for group, pair in self._load.items() if min(pair)}
+        return Observations(away_s, self._voters, load)
+
+    def is_busy(self, now_ms: int) -> bool:
+        """Whether something has changed lately, so that more may follow."""
+        shard_map = self._cluster.shard_map
+        is_new = shard_map is not None and shard_map.version != self._version
+        return is_new or now_ms < self._busy_until_ms
+
+    def tick(self, now_ms: int) -> None:
+        """Plans with the reports that came since the last tick, and asks for new ones."""
+        system = self._groups.get(SYSTEM_GROUP)
+        if now_ms < self._next_ms:
+            state = self._cluster.state
+            if self._version < 0 or state is None or system is None or not system.leads:
+                return
+            version = state.shard_map.version
+            if version != self._slots_version:
+                self._plan_slots(now_ms, state)  # At once, since slots may move in many small steps.
+            if not self._rests or version == self._version:
+                return
+        self._rests = False
+        self._next_ms = now_ms + self._settings.balance_interval_ms
+        cluster = self._cluster.state
+        # A new leader plans once it knows all that former ones have logged.
+        leads = system is not None and system.leads and system.applied_inherited
+        if not leads or cluster is None or cluster.level < LEVEL_OF_CHANGES:
+            self._forget()
+            return
+        away = len(self._away)
+        self._note_away(now_ms, cluster)
+        if cluster.shard_map.version != self._version or len(self._away) != away:
+            self._version = cluster.shard_map.version
+            self._busy_until_ms = now_ms + BUSY_MS
+        if self._asked and not cluster.settings.get(Setting.PAUSED):
+            self._plan_members(now_ms, cluster)
+            self._plan_slots(now_ms, cluster)
+        self._asked = not self._asked or now_ms < self._busy_until_ms
+        if self._asked:
+            self._ask(now_ms, cluster)
+        else:
+            self._rests = True
+            self._next_ms = now_ms + (AWAY_MS if self._away else REST_MS)
+
+    def _forget(self) -> None:
+        """Drops what only the leader of group 0 keeps."""
+        if self._version >= 0:
+            self._version = -1
+            self._asked = False
+            self._away, self._voters, self._load = {}, {}, {}
+
+    def _note_away(self, now_ms: int, cluster: ClusterState) -> None:
+        up, here = self._connected, self._node
+        away = [node for node in cluster.members if node != here and node not in up]
+        self._away = {node: self._away.get(node, now_ms) for node in away}
+
+    def _ask(self, now_ms: int, cluster: ClusterState) -> None:
+        """Asks all connected nodes for reports, and this one, too."""
+        if len(self._voters) > len(cluster.placements):
+            self._voters = {group: one for group, one in self._voters.items() if group in cluster.placements}
+            self._load = {group: one for group, one in self._load.items() if group in cluster.placements}
+        for node in self._connected:
+            self._send(node, Priority.LOG, section(SectionKind.REPORT_ASK, b""))
+        for report in self._reporter.reports(now_ms, self._unfinished()):
+            self.reported(now_ms, self._node, report)
+
+    def _plan_members(self, now_ms: int, cluster: ClusterState) -> None:
+        incoming = Limits().incoming + len(cluster.placements) // GROUPS_FOR_ONE_MORE
+        self._log(now_ms, plan_members(cluster, self.observations(now_ms), Limits(incoming=incoming)))
+
+    def _plan_slots(self, now_ms: int, cluster: ClusterState) -> None:
+        self._slots_version = cluster.shard_map.version
+        if not cluster.settings.get(Setting.PAUSED):
+            self._log(now_ms, self._slots.following(cluster))
+
+    def _log(self, now_ms: int, steps: list[Step]) -> None:
+        for step in steps:
+            self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, step.record)
+            if step.group is None:
+                self._note(step.reason)
+            self._busy_until_ms = now_ms + BUSY_MS

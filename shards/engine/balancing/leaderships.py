@@ -1,0 +1,198 @@
+"""Evens out which node each group prefers as its leader: first the number of groups on each computer, then on
+each node, then their load.
+
+If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
+
+Only the order of a placement changes, so no data moves. A node with too many groups may share none with the
+node that has too few. Then the surplus is passed on along a path of nodes, by one group each.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.engine.balancing.nodes import NodeUse
+from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, Setting
+
+Placed = tuple[PlacedReplica, ...]
+Change = tuple[GroupId, Placed, str]
+LOAD_MIN: Final = 200
+"""Nodes whose loads differ by fewer commands a second are left as they are."""
+LOAD_SHARE: Final = 0.25
+"""The same as a share of the busier node's load: loads vary, and leaderships should rest."""
+
+
+def even_out_leaderships(
+    state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
+    load: Mapping[GroupId, int], changes_max: int,
+) -> list[Change]:
+    """New placements of some of ``groups``, whose replicas all stay. Updates the counts of ``nodes``."""
+    active = [use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up]
+    zone = state.settings.get(Setting.LEADER_ZONE)
+    preferred = {use.id: use for use in active if use.zone == zone}
+    if preferred:
+        active = list(preferred.values())
+        if drawn := _draw_into_zone(state, groups, nodes, preferred, load, changes_max):
+            return drawn
+    if len(active) < 2:
+        return []
+    counts = [use.leaderships for use in active]
+    shared = list(_by_computer(active, nodes).values())
+    if max(counts) - min(counts) < 2 and max(shared) - min(shared) < 2 and not _differ(active):
+        return []
+    led = _Leaderships(state, groups, nodes)
+    changes: list[Change] = []
+    while len(changes) < changes_max:
+        path = led.find_path(active)
+        if not path or len(changes) + len(path) > changes_max:
+            break
+        changes += [led.hand_over(group, to, load) for group, to in path]
+    else:
+        return changes
+    while len(changes) + 2 <= changes_max:
+        pair = led.find_exchange(active, load)
+        if pair is None:
+            break
+        changes += [led.hand_over(group, to, load) for group, to in pair]
+    return changes
+
+
+def _draw_into_zone(
+    state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
+    preferred: Mapping[NodeId, NodeUse], load: Mapping[GroupId, int], changes_max: int,
+) -> list[Change]:
+    """Hands groups that another zone should lead to the ``preferred`` nodes."""
+    zone = state.settings[Setting.LEADER_ZONE]
+    outside = [group for group in groups if nodes[state.placements[group][0].node].zone != zone]
+    led = _Leaderships(state, outside, nodes)
+    changes: list[Change] = []
+    for group in outside:
+        heirs = [preferred[one.node] for one in state.placements[group] if one.node in preferred]
+        if heirs and len(changes) < changes_max:
+            changes.append(led.hand_over(group, max(heirs, key=_by_leaderships).id, load))
+    return changes
+
+
+def _by_computer(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
+    """The leaderships of the computers of these nodes. A process that restarts keeps its share."""
+    found = {use.computer: 0 for use in active}
+    for use in nodes.values():
+        if use.computer in found:
+            found[use.computer] += use.leaderships
+    return found
+
+
+def _evens_out(source: NodeUse, target: NodeUse, computers: Mapping[str, int]) -> bool:
+    """Whether one leadership more at ``target`` evens out computers, or else nodes."""
+    apart = computers[source.computer] - computers[target.computer]
+    if source.computer != target.computer and apart != 1:
+        return apart > 1
+    return source.leaderships - target.leaderships >= 2
+
+
+def _differ(active: Sequence[NodeUse]) -> bool:
+    loads = [use.load for use in active]
+    return max(loads) - min(loads) > max(LOAD_MIN, LOAD_SHARE * max(loads))
+
+
+class _Leaderships:
+    """The groups by the node that should lead them and another node that could."""
+
+    __slots__ = ("_groups", "_nodes", "_state")
+
+    def __init__(
+        self, state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse]
+    ) -> None:
+        self._state: Final = state
+        self._nodes: Final = nodes
+        self._groups: Final[dict[NodeId, dict[NodeId, list[GroupId]]]] = {}
+        for group in reversed(groups):
+            placed = state.placements[group]
+            by_heir = self._groups.setdefault(placed[0].node, {})
+            for one in placed[1:]:
+                by_heir.setdefault(one.node, []).append(group)
+
+    def hand_over(self, group: GroupId, to: NodeId, load: Mapping[GroupId, int]) -> Change:
+        """Makes another node the preferred leader. The group then stays as it is for the rest of the plan."""
+        placed = self._state.placements[group]
+        old, new = self._nodes[placed[0].node], self._nodes[to]
+        by_heir = self._groups[old.id]
+        for one in placed[1:]:
+            by_heir[one.node].remove(group)
+        old.leaderships -= 1
+        new.leaderships += 1
+        busy = load.get(group, 0)
+        old.load -= busy
+        new.load += busy
+        first = [one for one in placed if one.node == to]
+        rest = [one for one in placed if one.node != to]
+        return group, (*first, *rest), f"{new.name} leads group {group} instead of {old.name}"
+
+    def find_path(self, active: Sequence[NodeUse]) -> list[tuple[GroupId, NodeId]]:
+        """The shortest way to pass one leadership from a full to an empty node, for the fullest node that has
+        one: each group with its next node."""
+        computers = _by_computer(active, self._nodes)
+        fewest, least = min(use.leaderships for use in active), min(computers.values())
+        sources = [
+            use for use in active if use.leaderships - fewest >= 2 or computers[use.computer] - least >= 2
+        ]
+        sources.sort(key=_by_leaderships)
+        allowed = {use.id for use in active}
+        for source in sources:
+            before: dict[NodeId, NodeId] = {source.id: source.id}
+            queue = [source.id]
+            for node in queue:
+                for heir, groups in self._groups.get(node, {}).items():
+                    use = self._nodes[heir]
+                    if heir in before or not groups or heir not in allowed:
+                        continue
+                    before[heir] = node
+                    if _evens_out(source, use, computers):
+                        return self._path(before, heir)
+                    queue.append(heir)
+        return []
+
+    def _path(self, before: Mapping[NodeId, NodeId], last: NodeId) -> list[tuple[GroupId, NodeId]]:
+        path: list[tuple[GroupId, NodeId]] = []
+        while before[last] != last:
+            path.append((self._groups[before[last]][last][-1], last))
+            last = before[last]
+        return path
+
+    def find_exchange(
+        self, active: Sequence[NodeUse], load: Mapping[GroupId, int]
+    ) -> list[tuple[GroupId, NodeId]] | None:
+        """Two groups that the busiest node and a less busy one should exchange, if that evens out the load
+        markedly."""
+        if not _differ(active):
+            return None
+        busiest = active[0]
+        for use in active[1:]:
+            if use.load > busiest.load:
+                busiest = use
+        best = LOAD_SHARE * busiest.load / 2
+        found: list[tuple[GroupId, NodeId]] | None = None
+        for other in active:
+            apart = busiest.load - other.load
+            if apart <= LOAD_MIN or other is busiest:
+                continue
+            mine = self._loads(busiest.id, other.id, load)
+            theirs = self._loads(other.id, busiest.id, load)
+            if not mine or not theirs:
+                continue
+            least = min(theirs)
+            for busy, group in mine:
+                moved = busy - least[0]
+                gain = min(moved, apart - moved)  # Both nodes come closer by this.
+                if gain > best:
+                    best, found = float(gain), [(group, other.id), (least[1], busiest.id)]
+        return found
+
+    def _loads(self, leader: NodeId, heir: NodeId, load: Mapping[GroupId, int]) -> list[tuple[int, GroupId]]:
+        return [(load.get(group, 0), group) for group in self._groups.get(leader, {}).get(heir, ())]
+
+
+def _by_leaderships(use: NodeUse) -> tuple[int, NodeId]:
+    return -use.leaderships, use.id

@@ -1,0 +1,35 @@
+"""Which groups lack a majority. The cluster gives up no node that such a group needs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from typing import Final
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.shards.engine.balancing.steps import voters_sum
+from quorate.shards.replica.system.state import ClusterState, ReplicaRole
+
+GROUPS_NAMED_MAX: Final = 8
+
+
+def without_majority(
+    cluster: ClusterState, nodes: Set[NodeId], up: Set[NodeId], reported: Mapping[GroupId, int]
+) -> list[int]:
+    """The groups that have a voter on one of ``nodes``, and no majority on those that are ``up``.
+    ``reported``: see ``Observations.voters``."""
+    found: list[int] = []
+    for group, placed in cluster.placements.items():
+        quorums = [{one.node for one in placed if one.role == ReplicaRole.VOTER}]
+        is_changing = reported.get(group) not in (None, voters_sum(placed))
+        if group != SYSTEM_GROUP and (is_changing or len(quorums[0]) < len(placed)):
+            # The newest replica may have nothing yet, and the one that it replaces may still vote.
+            newest = max(placed, key=lambda one: one.replica)
+            quorums.append({one.node for one in placed if one != newest})
+        if any(not nodes.isdisjoint(one) and 2 * len(one & up) <= len(one) for one in quorums):
+            found.append(int(group))
+    return found
+
+
+def groups_text(groups: Sequence[int]) -> str:
+    """Names the first groups, for a refusal."""
+    return f"group {', '.join(map(str, groups[:GROUPS_NAMED_MAX]))}"

@@ -1,0 +1,593 @@
+"""Plans the next steps towards a cluster whose nodes share replicas, leaderships and slots evenly.
+
+The plan depends only on the cluster's state and on observations, so any leader of group 0 can go on with it.
+It settles: every step makes the cluster better by an order of what counts, so no later step undoes it. The
+order: lost and leaving nodes replaced, as many replicas as wanted, zones, number of replicas on each node,
+leaderships, load. A group's replicas change one at a time, and only while the group keeps a quorum of
+connected nodes. No computer gets two voters of a group, and one that has two loses one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.shards.engine.balancing.leaderships import even_out_leaderships
+from quorate.shards.engine.balancing.majorities import without_majority
+from quorate.shards.engine.balancing.nodes import Candidates, NodeUse, barred, uses_of
+from quorate.shards.engine.balancing.slots import SlotPlanner
+from quorate.shards.engine.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
+from quorate.shards.replica.system.hosts import computer_of, members_by_computer
+from quorate.shards.replica.system.records import forget_record, member_record, place_record
+from quorate.shards.replica.system.state import (
+    REPLICAS_DEFAULT,
+    SYSTEM_VOTERS_MAX,
+    ClusterState,
+    Member,
+    NodeState,
+    PlacedReplica,
+    ReplicaRole,
+    Setting,
+)
+
+STUCK_AFTER_S: Final = 30
+"""If the node of a new replica is away for so long, another one gets the replica."""
+_NEW: Final = ReplicaId(0)
+"""Group 0 gives the replica its id."""
+Placed = tuple[PlacedReplica, ...]
+
+
+def plan(state: ClusterState, seen: Observations, limits: Limits) -> list[Step]:
+    """The next steps, the most urgent first; none if the cluster is as it should be."""
+    return [*plan_members(state, seen, limits), *SlotPlanner().plan(state, limits)]
+
+
+def plan_members(state: ClusterState, seen: Observations, limits: Limits) -> list[Step]:
+    """The part of a plan for nodes, replicas and leaderships."""
+    return [*_plan_nodes(state, seen), *_Planner(state, seen, limits).steps()]
+
+
+def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
+    """Replaces nodes that have been away for long by spares, goes on with removals that were cancelled too
+    late, and forgets nodes that have nothing left."""
+    steps: list[Step] = []
+    nodes = state.shard_map.nodes
+    replaced = {member.takes_over for member in state.members.values()}
+    spares = [
+        member for member in state.members.values()
+        if member.state == NodeState.SPARE and member.node not in seen.away_s
+    ]
+    used = {one.node for placed in state.placements.values() for one in placed}
+    with_groups = {
+        one.node for group, placed in state.placements.items() if group != SYSTEM_GROUP for one in placed
+    }
+    own = {one.node for one in state.placements[SYSTEM_GROUP] if one.role != ReplicaRole.LEAVING}
+    after_s, computers = spare_after_s(state), members_by_computer(state)
+    staying = {nodes[node].name for node, one in state.members.items() if one.state != NodeState.LEAVING}
+    for member in state.members.values():
+        name = nodes[member.node].name
+        if member.state in (NodeState.ACTIVE, NodeState.SPARE) and member.node not in own:
+            # The cancellation crossed the node's departure from group 0, without which it opens no replicas.
+            reason = f"{name} had left group 0 when its removal was cancelled, so it is removed after all"
+            steps.append(Step(member_record(member, member._replace(state=NodeState.LOST)), reason))
+            continue
+        if member.state == NodeState.ACTIVE and computer_of(name) not in staying:
+            reason = f"{name} leaves with {computer_of(name)}"
+            steps.append(Step(member_record(member, member._replace(state=NodeState.LEAVING)), reason))
+            continue
+        # A spare takes over from a whole computer, which its first node stands for.
+        whole = computers[name] if spares and computer_of(name) == name else []
+        if whole and member.state == NodeState.ACTIVE:
+            is_due = all(seen.away_s.get(one.node, 0) >= after_s for one in whole)
+            if is_due and not _is_needed(state, seen, whole):
+                reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
+                for one in reversed(whole):  # The first node last: a leader may log only some of the steps.
+                    steps.append(Step(member_record(one, one._replace(state=NodeState.LOST)), reason))
+                _activate(state, spares.pop(0), member, steps)
+        elif whole and member.state == NodeState.LOST and any(one.node in with_groups for one in whole):
+            if member.node not in replaced:
+                _activate(state, spares.pop(0), member, steps)
+        elif member.state in (NodeState.LEAVING, NodeState.LOST) and member.node not in used:
+            steps.append(Step(forget_record(member.node), f"{name} has no replicas any more"))
+    return steps
+
+
+def _is_needed(state: ClusterState, seen: Observations, members: list[Member]) -> bool:
+    """Whether a group of these nodes has no majority. A spare could not get its data, so they must return."""
+    up = {node for node in state.members if node not in seen.away_s}
+    return bool(without_majority(state, {one.node for one in members}, up, seen.voters or {}))
+
+
+def _activate(state: ClusterState, spare: Member, lost: Member, steps: list[Step]) -> None:
+    nodes = state.shard_map.nodes
+    wanted = spare._replace(state=NodeState.ACTIVE, takes_over=lost.node)
+    reason = f"the spare {nodes[spare.node].name} takes over from {nodes[lost.node].name}"
+    steps.append(Step(member_record(spare, wanted), reason))
+
+
+def place_new_group(state: ClusterState, seen: Observations, count: int) -> list[list[NodeId]]:
+    """The nodes for each of ``count`` new groups, the preferred leader first. Empty if no node is up."""
+    return _Planner(state, seen, Limits(incoming=1 << 30)).place_new(count)
+
+
+def replicas_wanted(state: ClusterState) -> int:
+    """The number of replicas of each group, if there are enough nodes."""
+    wanted: int = state.settings.get(Setting.REPLICAS, REPLICAS_DEFAULT)
+    return wanted
+
+
+def spare_after_s(state: ClusterState) -> float:
+    """How long a node must be away before a spare takes its place."""
+    seconds: float = state.settings.get(Setting.SPARE_AFTER, SPARE_AFTER_S)
+    return seconds
+
+
+class _Planner:
+    """One plan for the replicas of all groups."""
+
+    __slots__ = (
+        "_active", "_better", "_candidates", "_central", "_changed", "_limits", "_lost", "_nodes", "_repairs",
+        "_seen", "_settled", "_state", "_steps", "_stuck", "_wanted",
+    )
+
+    def __init__(self, state: ClusterState, seen: Observations, limits: Limits) -> None:
+        self._state: Final = state
+        self._seen: Final = seen
+        self._limits: Final = limits
+        self._nodes: Final[dict[NodeId, NodeUse]] = uses_of(state, seen)
+        self._steps: Final[list[Step]] = []
+        self._changed: Final[dict[GroupId, Placed]] = {}
+        """Placements that this plan changes."""
+        self._repairs: Final[list[GroupId]] = []
+        """Groups with too few or too many replicas, or with one that has to go."""
+        self._settled: Final[list[GroupId]] = []
+        """Other groups that may be changed."""
+        self._stuck: Final[list[tuple[GroupId, PlacedReplica]]] = []
+        """Groups whose last change cannot end, with the new replica that does not come up."""
+        self._wanted: Final = replicas_wanted(state)
+        active = {use.computer for use in self._nodes.values() if use.state == NodeState.ACTIVE}
+        lost = {use.computer for use in self._nodes.values() if use.state == NodeState.LOST}
+        self._active: Final = len(active)
+        self._lost: Final = len(lost - active)
+        """Both count computers."""
+        self._count()
+        self._candidates: Final = Candidates(list(self._nodes.values()), limits)
+        self._central: Final = self._find_central()
+        self._better: Final[dict[tuple[str, ...], list[list[tuple[str, int]]]]] = {}
+        """See :func:`_better_zones`, by its first argument."""
+
+    def _count(self) -> None:
+        """Counts what each node has, and sorts the groups."""
+        nodes, voters = self._nodes, self._seen.voters
+        wanted = min(self._wanted, self._active)
+        for group, placed in self._state.placements.items():
+            if group == SYSTEM_GROUP:
+                continue
+            good = 0
+            total = 0
+            newest = placed[0]
+            changing = led = False
+            for one in placed:
+                if one.replica > newest.replica:
+                    newest = one
+                use = nodes[one.node]
+                if one.role != ReplicaRole.VOTER:
+                    changing = True
+                    use.leaving += 1
+                    continue
+                use.replicas += 1
+                total += one.replica
+                if not led:
+                    led = True
+                    use.leaderships += 1
+                    use.load += self._seen.load.get(group, 0)
+                if use.state == NodeState.ACTIVE:
+                    good += 1
+            if changing or (voters is not None and voters.get(group) != total):
+                nodes[newest.node].incoming += 1
+                if newest.role == ReplicaRole.VOTER and self._is_stuck(newest.node):
+                    self._stuck.append((group, newest))
+            elif good != wanted or good != len(placed) or self._doubled(placed):
+                self._repairs.append(group)
+            else:
+                self._settled.append(group)
+
+    def _doubled(self, placed: Sequence[PlacedReplica]) -> list[PlacedReplica]:
+        """The voters on active nodes that share their computer with one that stays. An older release may
+        have placed them."""
+        uses = self._nodes
+        shared = [one for one in placed if uses[one.node].neighbours and one.role == ReplicaRole.VOTER]
+        staying: set[str] = set()
+        found: list[PlacedReplica] = []
+        for one in sorted(shared, key=self._is_down):
+            use = uses[one.node]
+            if use.state == NodeState.ACTIVE:
+                if use.computer in staying:
+                    found.append(one)
+                staying.add(use.computer)
+        return found
+
+    def _is_down(self, one: PlacedReplica) -> bool:
+        return not self._nodes[one.node].is_up
+
+    def _is_stuck(self, node: NodeId) -> bool:
+        """Whether a group must not wait for a new replica on the node. One that is being removed may be
+        unable to take the data, and would only have to hand it over again."""
+        return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state != NodeState.ACTIVE
+
+    def _find_central(self) -> NodeUse | None:
+        """The node that should lead all groups, if the cluster was founded so."""
+        if self._state.settings.get(Setting.LEADERS) != Setting.TOGETHER:
+            return None
+        active = [use for use in self._nodes.values() if use.state == NodeState.ACTIVE]
+        return max(self._in_leader_zone(active), key=_leaderships, default=None)
+
+    def _in_leader_zone(self, uses: list[NodeUse]) -> list[NodeUse]:
+        """Those in the zone that is preferred for leaders; all if there are none."""
+        zone = self._state.settings.get(Setting.LEADER_ZONE)
+        return [use for use in uses if use.zone == zone] or uses
+
+    def steps(self) -> list[Step]:
+        """Plans all that may change now."""
+        self._plan_system()
+        for group, newest in self._stuck:
+            placed = self._state.placements[group]
+            if self._is_full:
+                break
+            use = self._target(placed, newest)
+            if use is None:
+                self._withdraw(group, placed, newest)
+            else:
+                self._replace(group, placed, newest, use)
+        self._repairs.sort(key=self._urgency)
+        for group in self._repairs:
+            if self._is_full:
+                break
+            self._repair(group)
+        self._even_out_replicas()
+        leading = [group for group in self._settled if group not in self._changed]
+        if self._central is None:
+            for group, placed, reason in even_out_leaderships(
+                self._state, leading, self._nodes, self._seen.load, self._limits.placements
+            ):
+                self._change(group, placed, reason)
+        else:
+            self._lead_together(leading, self._central)
+        return self._steps
+
+    @property
+    def _is_full(self) -> bool:
+        return len(self._steps) >= self._limits.placements
+
+    def _urgency(self, group: GroupId) -> tuple[int, GroupId]:
+        """Groups that would lose their quorum first come first."""
+        placed = self._state.placements[group]
+        return self._spare_voters(placed), group
+
+    def _spare_voters(self, placed: Placed) -> int:
+        """How many connected voters the group could lose before it has no quorum; negative without one."""
+        voters = up = 0
+        for one in placed:
+            if one.role == ReplicaRole.VOTER:
+                voters += 1
+                up += self._nodes[one.node].is_up
+        return up - (voters // 2 + 1)
+
+    def _change(self, group: GroupId, placed: Placed, reason: str) -> bool:
+        """Adds a step, unless it could cost the group its quorum. Returns whether it did."""
+        before = self._state.placements[group]
+        if self._spare_voters(before) < 0 or self._spare_voters(placed) < 0:
+            return False
+        self._changed[group] = placed
+        self._steps.append(Step(place_record(group, before, placed), reason, group, placed))
+        return True
+
+    # --- Group 0 ------------------------------------------------------------------------------------
+
+    def _plan_system(self) -> None:
+        """Keeps group 0's voters: up to five, spread over zones, on active nodes. Other nodes learn."""
+        placed = self._state.placements[SYSTEM_GROUP]
+        seen = self._seen.voters
+        if seen is not None and seen.get(SYSTEM_GROUP) != voters_sum(placed):
+            return
+        voters: list[PlacedReplica] = []
+        learners: list[PlacedReplica] = []
+        gone: list[PlacedReplica] = []
+        doubled = self._doubled(placed)
+        for one in placed:
+            if one.role == ReplicaRole.LEAVING:
+                return
+            use = self._nodes[one.node]
+            if use.state == NodeState.LOST:
+                if one.role == ReplicaRole.VOTER or not self._must_return(one.node):
+                    gone.append(one)
+            elif use.state == NodeState.LEAVING and not use.replicas and not use.leaving:
+                gone.append(one)
+            elif one.role == ReplicaRole.VOTER:
+                if one not in doubled:
+                    voters.append(one)
+            elif use.state == NodeState.ACTIVE and use.is_up:
+                learners.append(one)
+        voting = {
+            self._nodes[one.node].computer for one in placed
+            if one.role == ReplicaRole.VOTER and one not in gone[:1]
+        }
+        learners = [one for one in learners if self._nodes[one.node].computer not in voting]
+        # A lost voter counts until another node votes instead of it.
+        wanted = system_voters(self._active + self._lost)
+        zones: dict[str, int] = {}
+        for one in voters:
+            zone = self._nodes[one.node].zone
+            zones[zone] = zones.get(zone, 0) + 1
+        promoted = self._rarest(learners, zones)
+        roles: dict[ReplicaId, int] = {}
+        reason = ""
+        if promoted is not None and len(voters) < wanted:
+            roles[promoted.replica] = ReplicaRole.VOTER
+            reason = f"{self._nodes[promoted.node].name} votes in group 0"
+        elif promoted is not None:
+            crowded = self._crowded(voters, zones, self._nodes[promoted.node].zone)
+            if crowded is not None and not gone:
+                roles = {promoted.replica: ReplicaRole.VOTER, crowded.replica: ReplicaRole.LEARNER}
+                names = self._nodes[promoted.node].name, self._nodes[crowded.node].name
+                reason = f"{names[0]} votes in group 0 instead of {names[1]}, to spread voters over zones"
+        for one in gone[:1]:
+            is_lost = self._nodes[one.node].state == NodeState.LOST
+            if is_lost and one.role == ReplicaRole.VOTER and not roles and len(voters) < wanted:
+                continue
+            stays = is_lost and self._must_return(one.node)
+            roles[one.replica] = ReplicaRole.LEARNER if stays else ReplicaRole.LEAVING
+            reason = f"{reason}; " if reason else ""
+            reason += f"{self._nodes[one.node].name} {'no longer votes in' if stays else 'leaves'} group 0"
+        for one in doubled[:1]:
+            roles[one.replica] = ReplicaRole.LEARNER
+            reason = f"{reason}; " if reason else ""
+            reason += f"{self._nodes[one.node].name} no longer votes in group 0: its computer has a voter"
+        if roles:
+            changed = tuple(one._replace(role=roles.get(one.replica, one.role)) for one in placed)
+            self._change(SYSTEM_GROUP, changed, reason)
+
+    def _must_return(self, lost: NodeId) -> bool:
+        """Whether a group has no majority without lost nodes. Such a node stays a learner of group 0: if it
+        returns, it needs the present placements to hand its replicas over."""
+        up = {use.id for use in self._nodes.values() if use.is_up and use.state != NodeState.LOST}
+        groups = without_majority(self._state, {lost}, up, self._seen.voters or {})
+        return any(group != SYSTEM_GROUP for group in groups)
+
+    def _rarest(self, learners: list[PlacedReplica], zones: dict[str, int]) -> PlacedReplica | None:
+        """The learner in the zone with the fewest voters."""
+        found: PlacedReplica | None = None
+        fewest = 0
+        for one in learners:
+            voters = zones.get(self._nodes[one.node].zone, 0)
+            if found is None or voters < fewest:
+                found, fewest = one, voters
+        return found
+
+    def _crowded(self, voters: list[PlacedReplica], zones: dict[str, int], zone: str) -> PlacedReplica | None:
+        """The last voter in the zone with the most voters, if ``zone`` has at least two fewer."""
+        found: PlacedReplica | None = None
+        most = zones.get(zone, 0) + 2
+        for one in voters:
+            count = zones[self._nodes[one.node].zone]
+            if count >= most:
+                found, most = one, count
+        return found
+
+    # --- Replicas -----------------------------------------------------------------------------------
+
+    def _repair(self, group: GroupId) -> None:
+        """Replaces, adds or removes one replica."""
+        placed = self._state.placements[group]
+        bad = [one for one in placed if self._nodes[one.node].state != NodeState.ACTIVE]
+        bad += self._doubled(placed)
+        bad.sort(key=self._staying)
+        good = [one for one in placed if one not in bad]
+        old = bad[0] if bad else None
+        if len(good) < self._wanted:
+            use = self._target(placed, old)
+            if use is not None:
+                self._replace(group, placed, old, use)
+                return
+        if len(good) < min(self._wanted, self._active):
+            return  # Another node will take the replica, but not now.
+        if old is None:
+            if len(good) > self._wanted:
+                self._remove(group, placed, self._surplus(good), "has more replicas than wanted")
+        elif (
+            self._nodes[old.node].state != NodeState.LOST
+            or len(good) >= min(self._wanted, self._active + self._lost)
+        ):
+            self._remove(group, placed, old, "can do without")
+
+    def _staying(self, one: PlacedReplica) -> tuple[int, int]:
+        """Replicas on leaving nodes go before those on lost ones if nothing can replace either."""
+        return int(self._nodes[one.node].state == NodeState.LOST and self._active < self._wanted), one.replica
+
+    def _target(self, placed: Placed, old: PlacedReplica | None) -> NodeUse | None:
+        """The node for a new replica of a group."""
+        central, without = self._central, None if old is None else old.node
+        if central is not None and central.is_up and central.id not in barred(placed, self._nodes, without):
+            return central
+        return self._candidates.best_for(placed, self._nodes, without)
+
+    def _surplus(self, good: list[PlacedReplica]) -> PlacedReplica:
+        """The replica to remove: of the zone that has most, then on the fullest node, the leader last."""
+        zones: dict[str, int] = {}
+        for one in good:
+            zone = self._nodes[one.node].zone
+            zones[zone] = zones.get(zone, 0) + 1
+        found = good[-1]
+        for one in good[1:]:
+            use, best = self._nodes[one.node], self._nodes[found.node]
+            if (zones[use.zone], use.replicas) > (zones[best.zone], best.replicas):
+                found = one
+        return found
+
+    def _remove(self, group: GroupId, placed: Placed, old: PlacedReplica, why: str) -> None:
+        use = self._nodes[old.node]
+        if self._change(group, self._without(placed, old), f"group {group} {why} its replica on {use.name}"):
+            self._left(use)
+
+    def _replace(self, group: GroupId, placed: Placed, old: PlacedReplica | None, use: NodeUse) -> bool:
+        """Plans a new replica on a node, instead of ``old`` if that is given."""
+        new = PlacedReplica(_NEW, use.id)
+        if old is None:
+            changed: Placed = (*placed, new)
+            reason = f"group {group} gets a replica on {use.name}"
+        else:
+            *rest, leaving = self._without(placed, old)
+            changed = (*rest, new, leaving)
+            reason = f"group {group} moves from {self._nodes[old.node].name} to {use.name}"
+        if not self._change(group, changed, reason):
+            return False
+        use.replicas += 1
+        use.incoming += 1
+        self._candidates.changed(use)
+        if old is not None:
+            self._left(self._nodes[old.node])
+        return True
+
+    def _withdraw(self, group: GroupId, placed: Placed, newest: PlacedReplica) -> None:
+        """Takes back a change that cannot end: the new replica goes, and the replaced ones stay."""
+        staying: list[PlacedReplica] = []
+        leaving: list[PlacedReplica] = []
+        for one in placed:
+            use = self._nodes[one.node]
+            if one.replica == newest.replica:
+                leaving.append(one._replace(role=ReplicaRole.LEAVING))
+            elif one.role != ReplicaRole.LEAVING:
+                staying.append(one)
+            elif use.state == NodeState.ACTIVE and use.is_up:
+                staying.append(one._replace(role=ReplicaRole.VOTER))
+            else:
+                leaving.append(one)
+        if len(staying) >= min(self._wanted, self._active):
+            name = self._nodes[newest.node].name
+            self._change(group, (*staying, *leaving), f"group {group} does without a new replica on {name}")
+
+    def _left(self, use: NodeUse) -> None:
+        use.replicas -= 1
+        self._candidates.changed(use)
+
+    def _without(self, placed: Placed, old: PlacedReplica) -> Placed:
+        """The placement with ``old`` leaving. If it was the preferred leader, the node with the fewest
+        leaderships follows."""
+        rest = [one for one in placed if one.replica != old.replica]
+        if placed[0].replica == old.replica and rest:
+            heir = rest[0]
+            for one in rest[1:]:
+                if self._nodes[one.node].leaderships < self._nodes[heir.node].leaderships:
+                    heir = one
+            self._nodes[old.node].leaderships -= 1
+            self._nodes[heir.node].leaderships += 1
+            rest.remove(heir)
+            rest.insert(0, heir)
+        return (*rest, old._replace(role=ReplicaRole.LEAVING))
+
+    def _even_out_replicas(self) -> None:
+        """Moves replicas to other zones, if that spreads a group better, and from full to empty nodes."""
+        for group in self._settled:
+            if self._is_full or not self._candidates.by_zone:
+                return
+            placed = self._state.placements[group]
+            if self._is_uneven(placed):
+                self._even_out(group, placed)
+
+    def _is_uneven(self, placed: Placed) -> bool:
+        """Whether it is worth looking for a better placement."""
+        least, central = self._candidates.least, self._central
+        uses = [self._nodes[one.node] for one in placed]
+        zones = tuple([use.zone for use in uses])
+        better = self._better.get(zones)
+        if better is None:
+            better = self._better[zones] = _better_zones(zones, list(self._candidates.by_zone))
+        for use, targets in zip(uses, better, strict=True):
+            if use is not central:
+                for zone, gain in targets:
+                    if zone in least and (gain or use.replicas - least[zone] >= 2):
+                        return True
+        return central is not None and central not in uses
+
+    def _even_out(self, group: GroupId, placed: Placed) -> None:
+        """Moves the replica of the group whose move improves most, if there is one."""
+        nodes, candidates, central = self._nodes, self._candidates, self._central
+        taken = [one.node for one in placed]
+        if self._spare_voters(placed) < (len(placed) - 1) // 2:
+            return  # One of its nodes is down.
+        if central is not None and central.id not in taken:
+            if central.zone in candidates.by_zone and central in candidates.by_zone[central.zone]:
+                fullest = placed[0]
+                for one in placed:
+                    if nodes[one.node].replicas > nodes[fullest.node].replicas:
+                        fullest = one
+                beside = [one for one in placed if one.node in central.neighbours]
+                self._replace(group, placed, beside[0] if beside else fullest, central)
+            return
+        best: tuple[int, int] = (0, 1)
+        found: tuple[PlacedReplica, NodeUse] | None = None
+        better = self._better[tuple([nodes[one.node].zone for one in placed])]
+        for one, targets in zip(placed, better, strict=True):
+            use = nodes[one.node]
+            if use is not central:
+                taken = barred(placed, nodes, one.node)
+                for zone, gain in targets:
+                    target = candidates.best(zone, taken)
+                    if target is not None and (gain, use.replicas - target.replicas) > best:
+                        best, found = (gain, use.replicas - target.replicas), (one, target)
+        if found is not None:
+            self._replace(group, placed, found[0], found[1])
+
+    def _lead_together(self, groups: list[GroupId], central: NodeUse) -> None:
+        """Makes one node the preferred leader of all groups."""
+        for group in groups:
+            placed = self._state.placements[group]
+            if placed[0].node != central.id and not self._is_full:
+                first = [one for one in placed if one.node == central.id]
+                rest = [one for one in placed if one.node != central.id]
+                if first:
+                    self._change(group, (*first, *rest), f"{central.name} leads all groups, now {group}, too")
+
+    # --- New groups ---------------------------------------------------------------------------------
+
+    def place_new(self, count: int) -> list[list[NodeId]]:
+        """Chooses the nodes of new groups."""
+        found: list[list[NodeId]] = []
+        for _ in range(count):
+            placed: Placed = ()
+            for _ in range(min(self._wanted, self._active)):
+                use = self._target(placed, None)
+                if use is None:
+                    break
+                placed = (*placed, PlacedReplica(_NEW, use.id))
+                use.replicas += 1
+                self._candidates.changed(use)
+            uses = [self._nodes[one.node] for one in placed]
+            if self._central is None:
+                uses.sort(key=_leaderships)
+                uses = list(dict.fromkeys([*self._in_leader_zone(uses), *uses]))
+            if uses:
+                uses[0].leaderships += 1
+            found.append([use.id for use in uses])
+        return found
+
+
+def _better_zones(zones: tuple[str, ...], others: list[str]) -> list[list[tuple[str, int]]]:
+    """For each replica of a group in these zones: the zones that it could move to without crowding any, and
+    how much better the group would be spread."""
+    found: list[list[tuple[str, int]]] = []
+    for zone in zones:
+        gains = [(other, zones.count(zone) - zones.count(other) - 1) for other in others if other != zone]
+        found.append([(zone, 0), *[one for one in gains if one[1] >= 0]])
+    return found
+
+
+def system_voters(nodes: int) -> int:
+    """How many of so many nodes vote in group 0: a fourth voter would not make it survive more failures."""
+    return SYSTEM_VOTERS_MAX if nodes >= SYSTEM_VOTERS_MAX else min(nodes, 3)
+
+
+def _leaderships(use: NodeUse) -> int:
+    return use.leaderships

@@ -1,0 +1,91 @@
+"""What the cluster's state will look like once steps are carried out, for plans that are only shown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Internal, decode_record
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.shardmap import GroupInfo, ShardMap
+from quorate.shards.engine.balancing.planner import plan
+from quorate.shards.engine.balancing.steps import Limits, Observations, Step
+from quorate.shards.replica.system.records import SystemOp, slots_to_move
+from quorate.shards.replica.system.state import ClusterState, Member, PlacedReplica, ReplicaRole, labels_of
+
+ROUNDS_MAX: Final = 10
+
+
+def whole_plan(state: ClusterState, seen: Observations, steps_max: int) -> list[Step]:
+    """All steps until the cluster is as it should be, each round as if the former ones were carried out; at
+    most about ``steps_max``."""
+    limits = Limits(incoming=1 << 30, placements=steps_max, moves=steps_max)
+    seen = seen._replace(voters=None)
+    steps: list[Step] = []
+    for _ in range(ROUNDS_MAX):
+        following = plan(state, seen, limits)
+        if not following or len(steps) >= steps_max:
+            break
+        steps += [step for step in following if not _is_setting(step)]
+        state = carried_out(state, following)
+    return steps
+
+
+def _is_setting(step: Step) -> bool:
+    """Whether the step only notes that a request is carried out."""
+    record = decode_record(step.record)
+    return isinstance(record, Internal) and record.op == SystemOp.SETTING
+
+
+def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
+    """The state after these steps, with replicas and slots where they should be."""
+    members, placements = dict(state.members), dict(state.placements)
+    nodes, settings = dict(state.shard_map.nodes), dict(state.settings)
+    owners = list(state.shard_map.owners)
+    next_replica, next_move = state.next_replica, state.next_move
+    for move in state.moves.values():
+        for slot in move.slots:
+            owners[slot] = move.target
+    for step in steps:
+        record = decode_record(step.record)
+        if not isinstance(record, Internal):
+            raise InvariantViolation("a step that is no record of group 0")
+        args: list[Any] = record.args
+        if record.op == SystemOp.PLACE:
+            placed: list[PlacedReplica] = []
+            for row in unpack(record.body)[1]:
+                one = PlacedReplica(*row)
+                if not one.replica:
+                    one = one._replace(replica=ReplicaId(next_replica))
+                    next_replica += 1
+                if one.role != ReplicaRole.LEAVING:
+                    placed.append(one)
+            placements[GroupId(args[0])] = tuple(placed)
+        elif record.op == SystemOp.MEMBER:
+            node = NodeId(args[0])
+            members[node] = Member(node, args[2], NodeId(args[3]), labels_of(unpack(record.body)))
+        elif record.op == SystemOp.FORGET:
+            del members[NodeId(args[0])], nodes[NodeId(args[0])]
+        elif record.op == SystemOp.SETTING:
+            settings[args[0]] = args[1]
+            if args[1] is None:
+                del settings[args[0]]
+        elif record.op == SystemOp.DELETE_GROUP:
+            del placements[GroupId(args[0])]
+        elif record.op == SystemOp.BEGIN_MOVE:
+            next_move += 1
+            for slot in slots_to_move(record.body):
+                owners[slot] = args[2]
+    old = state.shard_map
+    groups = {
+        group: GroupInfo(group, tuple((one.replica, one.node) for one in placed))
+        for group, placed in placements.items()
+    }
+    shard_map = ShardMap(old.version + 1, old.cluster_id, old.salt, nodes, groups, owners, old.epochs)
+    return state._replace(
+        shard_map=shard_map, members=members, placements=placements, next_replica=next_replica,
+        next_move=next_move, moves={}, settings=settings,
+    )

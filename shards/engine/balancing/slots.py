@@ -1,0 +1,168 @@
+"""Plans moves of slots: evens them out between groups, and empties groups that are to be removed.
+
+Both happen only after an administrator asked for it, since moving a slot moves data. The request is a setting
+in group 0 that disappears once it is carried out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.router.ring import rebalance
+from quorate.shards.engine.balancing.steps import Limits, Step
+from quorate.shards.replica.system.records import begin_move_record, delete_group_record, setting_record
+from quorate.shards.replica.system.state import ClusterState, Setting
+
+EVEN: Final = "even"
+
+
+def emptied_groups(state: ClusterState) -> dict[GroupId, GroupId]:
+    """The groups that are to be removed, with the group that gets their slots; 0: all others share them."""
+    found: dict[GroupId, GroupId] = {}
+    for name, value in state.settings.items():
+        if name.startswith(Setting.EMPTY):
+            found[GroupId(int(name[len(Setting.EMPTY) :]))] = GroupId(value)
+    return found
+
+
+class SlotPlanner:
+    """Plans moves of slots, groups to delete, and the end of requests that are carried out."""
+
+    __slots__ = ("_owners", "_request", "_wanted")
+
+    def __init__(self) -> None:
+        self._request: tuple[object, ...] = ()
+        """What was asked for, and among how many groups, when ``_wanted`` was computed."""
+        self._wanted: list[int] = []
+        """The group that should own each slot."""
+        self._owners: list[int] = []
+        """The owner of each slot at the last plan, as if all moves had ended."""
+
+    def following(self, state: ClusterState) -> list[Step]:
+        """The next steps, with at most one move. Group 0 begins it only if no other move has begun since
+        ``state``. Behind a refused move, a second one could still begin, although it counts on the first."""
+        limits = Limits()
+        return self.plan(state, limits._replace(moves=min(limits.moves, len(state.moves) + 1)))
+
+    def plan(self, state: ClusterState, limits: Limits) -> list[Step]:
+        """The next steps; none unless an administrator asked for some."""
+        emptied = emptied_groups(state)
+        evens = state.settings.get(Setting.SLOTS) == EVEN
+        if not emptied and not evens:
+            return []
+        steps: list[Step] = []
+        owners = list(state.shard_map.owners)
+        sources: set[GroupId] = set()
+        busy: set[GroupId] = set()
+        for move in state.moves.values():
+            sources.add(move.source)
+            busy.update((move.source, move.target))
+            for slot in move.slots:
+                owners[slot] = move.target
+        owning = set(owners)
+        for group in emptied:
+            name = f"{Setting.EMPTY}{group}"
+            if group not in state.placements:
+                steps.append(Step(setting_record(name, None), f"group {group} is removed"))
+            elif group not in owning and group not in busy:
+                steps.append(Step(delete_group_record(group), f"group {group} has no slots any more"))
+        request = (evens, tuple(emptied.items()), state.next_group, len(state.placements))
+        if request != self._request or not _is_on_course(self._owners, owners, self._wanted):
+            self._request, self._wanted = request, _wanted(state, owners, emptied, evens=evens)
+        self._owners = owners
+        if evens and not state.moves and self._wanted == owners:
+            steps.append(Step(setting_record(Setting.SLOTS, None), "the groups' slots are even"))
+        return steps + _moves(state, owners, self._wanted, sources, limits)
+
+
+def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bool:
+    """Whether slots have moved only to the groups that should own them. Otherwise another leader of group 0
+    or an administrator has moved some, and they would have to move again."""
+    return owners == before or all(
+        owner in (former, target) for owner, former, target in zip(owners, before, wanted, strict=True)
+    )
+
+
+def slots_left(state: ClusterState) -> int:
+    """How many slots are yet to move, as far as it is decided."""
+    moving = sum(len(move.slots) for move in state.moves.values())
+    emptied, evens = emptied_groups(state), state.settings.get(Setting.SLOTS) == EVEN
+    if not emptied and not evens:
+        return moving
+    owners = list(state.shard_map.owners)
+    wanted = _wanted(state, owners, emptied, evens=evens)
+    return max(moving, sum(owner != target for owner, target in zip(owners, wanted, strict=True)))
+
+
+def _wanted(
+    state: ClusterState, owners: list[int], emptied: Mapping[GroupId, GroupId], *, evens: bool
+) -> list[int]:
+    """The group that should own each slot."""
+    staying = [group for group in state.placements if group != SYSTEM_GROUP and group not in emptied]
+    if not staying:
+        return owners
+    there = frozenset(staying)
+    merged: list[int | None] = []
+    shares = evens
+    for owner in owners:
+        target = emptied.get(GroupId(owner), GroupId(owner))
+        if target in there:
+            merged.append(target)
+        else:
+            merged.append(None)
+            shares = True
+    if not shares:
+        return [owner for owner in merged if owner is not None]
+    return _in_few_moves(owners, rebalance(merged, staying))
+
+
+def _in_few_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
+    """Gives each group as many slots as ``wanted``, but lets each source give its slots to few targets, which
+    take turns. So there are hundreds of slots in a move, not tens."""
+    giving: dict[int, list[int]] = {}
+    lacking: dict[int, int] = {}
+    for slot, target in enumerate(wanted):
+        if owners[slot] != target:
+            giving.setdefault(owners[slot], []).append(slot)
+            lacking[target] = lacking.get(target, 0) + 1
+    found = list(owners)
+    targets = sorted(lacking, reverse=True)
+    for source in sorted(giving):
+        slots = giving[source]
+        shares: list[tuple[int, int]] = []
+        left = len(slots)
+        while left:
+            count = min(left, lacking[targets[-1]])
+            shares.append((targets[-1], count))
+            left -= count
+            lacking[targets[-1]] -= count
+            if not lacking[targets[-1]]:
+                targets.pop()
+        # Each target gets its next slot when its share of the way is covered.
+        turns = sorted([((at + 0.5) / count, target) for target, count in shares for at in range(count)])
+        for slot, (_, target) in zip(slots, turns, strict=True):
+            found[slot] = target
+    return found
+
+
+def _moves(
+    state: ClusterState, owners: list[int], wanted: list[int], sources: set[GroupId], limits: Limits
+) -> list[Step]:
+    """Moves away from groups that have no other, the largest first."""
+    room = limits.moves - len(state.moves)
+    if room <= 0 or owners == wanted:
+        return []
+    pairs: dict[tuple[GroupId, GroupId], list[int]] = {}
+    for slot, owner in enumerate(owners):
+        if wanted[slot] != owner:
+            pairs.setdefault((GroupId(owner), GroupId(wanted[slot])), []).append(slot)
+    steps: list[Step] = []
+    for _, source, target in sorted([(-len(slots), *pair) for pair, slots in pairs.items()]):
+        if len(steps) < room and source not in sources:
+            slots = pairs[source, target][: limits.move_slots]
+            sources.add(source)
+            record = begin_move_record(state.next_move + len(steps), source, target, slots)
+            steps.append(Step(record, f"{len(slots)} slots move from group {source} to group {target}"))
+    return steps

@@ -1,0 +1,161 @@
+"""Deletes partitioned primitives: the leader of the group that owns the name asks each partition's group to
+log the deletion.
+
+The name stays marked as ``deleting`` in replicated state, where a timer reminds the group's leader until the
+deletion is complete. So nothing here needs to survive a change of leaders. When all partitions are deleted,
+the leader logs that the deletion is complete. Every step may be repeated.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_SUCCESSION
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision
+from quorate.primitives.wire.records import (
+    Delete,
+    FinishDeletion,
+    decode_answer,
+    encode_delete,
+    encode_finish_deletion,
+)
+from quorate.router.slots import slot_of_partition
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+UNDER_WAY_MAX: Final = 256
+"""Records of deletions that a node has under way."""
+DELETIONS_MAX: Final = 32
+"""Deletions that a node carries out at a time. Each may have a thousand partitions."""
+STALE_MS: Final = 5000
+"""A deletion without progress for so long is begun again."""
+HELD_MS: Final = 200
+"""How often a partition is asked whether its holders have let go."""
+
+
+class _Deletion:
+    """The deletion of one primitive."""
+
+    __slots__ = ("group", "heard_ms", "highest", "left", "primitive")
+
+    def __init__(self, group: GroupId, primitive: PrimitiveId, partitions: int, now_ms: int) -> None:
+        self.group: Final = group
+        """The group that owns the primitive's name."""
+        self.primitive: Final = primitive
+        self.left = set(range(partitions))
+        self.heard_ms = now_ms
+        self.highest = Revision(0)
+        """The highest revision that the group of a deleted partition has named."""
+
+
+class Deletions:
+    """The deletions that this node carries out."""
+
+    __slots__ = (
+        "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_out", "_send_request",
+        "_unsent", "_waiting",
+    )
+
+    def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._out: Final = out
+        self._send_request: Final = send_request
+        self._deletions: dict[PrimitiveId, _Deletion] = {}
+        self._unsent: deque[tuple[PrimitiveId, int]] = deque()
+        """Partitions whose deletion is not sent yet."""
+        self._held: deque[tuple[int, PrimitiveId, int]] = deque()
+        """Partitions that drain, each with the time at which it is asked again."""
+        self._waiting: dict[int, tuple[PrimitiveId, int]] = {}
+        """Partitions whose deletion is sent, by request number."""
+        self._next = 0
+        self._now_ms = 0
+
+    def take(self, now_ms: int, driver: GroupDriver) -> None:
+        """Begins the deletions that a group reports, if this node leads it."""
+        self._now_ms = now_ms
+        due = dict(driver.applier.deletions)
+        driver.applier.deletions.clear()
+        if not driver.leads:
+            return
+        for primitive, partitions in due.items():
+            known = self._deletions.get(primitive)
+            if known is not None and known.group != driver.group:  # The slot of the name has moved.
+                self._forget(primitive)
+                known = None
+            if known is None and len(self._deletions) >= DELETIONS_MAX:
+                continue  # The group's timer reports it again.
+            if known is None or now_ms >= known.heard_ms + STALE_MS:
+                self._forget(primitive)
+                self._deletions[primitive] = _Deletion(driver.group, primitive, partitions, now_ms)
+                self._unsent.extend((primitive, partition) for partition in range(partitions))
+        self._send()
+
+    def _forget(self, primitive: PrimitiveId) -> None:
+        if self._deletions.pop(primitive, None) is not None:
+            self._unsent = deque(one for one in self._unsent if one[0] != primitive)
+            self._held = deque(one for one in self._held if one[1] != primitive)
+            self._waiting = {key: one for key, one in self._waiting.items() if one[0] != primitive}
+
+    def _send(self) -> None:
+        shard_map = self._cluster.shard_map
+        while shard_map is not None and self._unsent and len(self._waiting) < UNDER_WAY_MAX:
+            primitive, partition = self._unsent.popleft()
+            self._next += 1
+            self._waiting[self._next] = (primitive, partition)
+            slot = slot_of_partition(shard_map.salt, primitive, partition)
+            record = encode_delete(Delete(slot, primitive, partition))
+            self._send_request(NodePart.DELETIONS, self._next, shard_map.group(slot), record)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles the answer to a partition's deletion. If it was not logged, it is sent again at the next
+        tick."""
+        found = self._waiting.pop(origin.request, None)
+        deletion = None if found is None else self._deletions.get(found[0])
+        if found is None or deletion is None:
+            return
+        primitive, partition = found
+        if answer[0] == Code.CONDITION:
+            deletion.heard_ms = self._now_ms
+            self._held.append((self._now_ms + HELD_MS, primitive, partition))
+            return
+        if answer[0] != Code.OK:
+            self._unsent.append(found)
+            return
+        deletion.heard_ms = self._now_ms
+        deletion.left.discard(partition)
+        deletion.highest = max(deletion.highest, decode_answer(answer).revision)
+        if not deletion.left:
+            self._forget(primitive)
+            self._end(deletion)
+        self._send()
+
+    def _end(self, deletion: _Deletion) -> None:
+        driver = self._groups.all.get(deletion.group)
+        if driver is not None and driver.leads:
+            knows_highest = driver.applier.level >= LEVEL_OF_SUCCESSION
+            record = FinishDeletion(
+                *deletion.primitive, deletion.highest if knows_highest else Revision(0)
+            )
+            driver.intake.propose(encode_finish_deletion(record), record, NO_REPLY, self._out)
+            self._groups.touch(driver)
+
+    def tick(self, now_ms: int) -> None:
+        """Repeats refused deletions, and forgets those of groups that other nodes lead now."""
+        if not self._deletions:
+            return
+        self._now_ms = now_ms
+        groups = self._groups.all
+        for primitive, deletion in list(self._deletions.items()):
+            driver = groups.get(deletion.group)
+            if driver is None or not driver.leads:
+                self._forget(primitive)
+        while self._held and self._held[0][0] <= now_ms:
+            _, primitive, partition = self._held.popleft()
+            self._unsent.append((primitive, partition))
+        self._send()

@@ -1,0 +1,77 @@
+"""Decides which replica of a node hashes the next slice of its state.
+
+Hashes that somebody waits for come first and take one slice in each round, so that other work comes between.
+Those with which leaders compare replicas by themselves go at a slow pace.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.hashing import StateHash
+
+
+class HashTurns:
+    """The replicas with unfinished hashes, one after the other, so that the node that asked keeps getting
+    results, however large the state is."""
+
+    __slots__ = ("_drivers", "_pace")
+
+    def __init__(self, bytes_a_second: int) -> None:
+        """The rate is that of hashes that nobody waits for."""
+        self._drivers: Final[dict[GroupId, GroupDriver]] = {}
+        self._pace: Final = Pace(bytes_a_second)
+
+    def add(self, driver: GroupDriver) -> None:
+        """Adds a replica that has begun a hash."""
+        self._drivers[driver.group] = driver
+
+    def reopened(self, driver: GroupDriver) -> None:
+        """A snapshot has replaced the replica's state. The new driver finishes the hashes of the former one.
+        """
+        if driver.group in self._drivers:
+            self._drivers[driver.group] = driver
+
+    def closed(self, group: GroupId) -> None:
+        """The group has no replica here any more."""
+        self._drivers.pop(group, None)
+
+    def _awaited(self) -> GroupDriver | None:
+        """The next replica for whose hash somebody waits."""
+        for driver in self._drivers.values():
+            if driver.applying.is_hashing:
+                return driver
+        return None
+
+    def wake_in_ms(self, now_ms: int) -> int | None:
+        """When the next slice is due; None if there is none."""
+        if not self._drivers:
+            return None
+        return 0 if self._awaited() is not None else self._pace.wait_ms(now_ms)
+
+    def advance(self, now_ms: int) -> tuple[GroupId, StateHash] | None:
+        """Hashes the next slice if it is due. Returns a hash that is complete."""
+        if not self._drivers:
+            return None
+        driver = self._awaited()
+        if driver is None:
+            if self._pace.wait_ms(now_ms):
+                return None
+            driver = next(iter(self._drivers.values()))
+        applying = driver.applying
+        job = applying.next_hash()
+        if job is None:
+            del self._drivers[driver.group]
+            return None
+        done = job.advance()
+        if job.is_paced:
+            self._pace.took(now_ms, job.slice_bytes, job.slice_rows)
+        if done is None:
+            return None
+        applying.end_hash(job)
+        if applying.next_hash() is None:
+            del self._drivers[driver.group]
+        return driver.group, done

@@ -1,0 +1,232 @@
+"""Moves leaderships between nodes: back to their preferred nodes after failures, and away before a planned
+stop.
+
+Each group prefers the first voter of its placement, which spreads leaders evenly. Another leader hands over
+once the preferred node has been up for some seconds and its replica is nearly up to date. A node hands over
+one group a second, or a 64th of its groups if that is more, and none to a node that is receiving a snapshot.
+A group whose leadership does not stay where it was moved waits longer each time. A new leader keeps the group
+for two intervals, so that an administrator who has moved the leadership sees it arrive.
+
+While the balancer is paused, leaderships stay where they are, except in the next three cases.
+
+A node that the cluster wants to leave is no preferred node. It hands over several groups a second, to any
+other voter. So does a node whose disk is full. A node with a cut link hands over to nodes that have all
+theirs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Mapping
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Disk
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
+
+_PAUSE_MS: Final = 10_000
+_PAUSES_MAX: Final = 5
+"""A group's pause doubles with each transfer, up to this many times."""
+_UNSTABLE_MS: Final = 600_000
+_CUT_MS: Final = 15_000
+"""A peer with a cut link says so again within this time, unless it has over a hundred peers."""
+_KEPT_INTERVALS: Final = 2
+GROUPS_DIVISOR: Final = 64
+"""A node hands over this part of its groups in one interval, at least one."""
+_ALL_GROUPS_PASSES: Final = 10
+LEAVING_TRANSFERS: Final = 16
+"""The same while it leaves the cluster: at least so many groups."""
+
+
+class LeaderBalancer:
+    """Transfers the leaderships of one node."""
+
+    __slots__ = (
+        "_cluster", "_connected", "_cut_until_ms", "_disk", "_elsewhere", "_groups", "_leaving", "_next_ms",
+        "_node", "_pass", "_sends_snapshot_to", "_settings", "_transfers", "_up", "heirs",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
+        sends_snapshot_to: Callable[[NodeId], bool],
+        settings: EngineSettings, disk: Disk,
+    ) -> None:
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._sends_snapshot_to: Final = sends_snapshot_to
+        self._settings: Final = settings
+        self._disk: Final = disk
+        self._leaving = False
+        self._next_ms = 0
+        self._pass = 0
+        self._elsewhere: dict[GroupId, tuple[int, int]] = {}
+        """Groups led here that probably prefer another node: the term, and the pass that first saw it."""
+        self._up: dict[NodeId, tuple[bytes, int]] = {}
+        """The boot id of each peer, and since when it has been up."""
+        self._transfers: dict[GroupId, tuple[int, int]] = {}
+        """When each group was last handed over from here, and how often lately."""
+        self.heirs: frozenset[NodeId] = frozenset()
+        """The peers that reach all nodes which this one reaches, and more."""
+        self._cut_until_ms: Final[dict[NodeId, int]] = {}
+
+    def note_cut(self, now_ms: int, node: NodeId) -> None:
+        """A peer has a cut link, so it does not get its groups back for now."""
+        self._cut_until_ms[node] = now_ms + _CUT_MS
+
+    def leave(self) -> None:
+        """Prepares to stop: from now on the node hands over all its leaderships at once."""
+        self._leaving = True
+        self._transfer_all()
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the node prepares to stop."""
+        return self._leaving
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether the node prepares to stop, and still leads a group that another node could lead."""
+        return self._leaving and self.has_successors
+
+    @property
+    def has_successors(self) -> bool:
+        """Whether another node could lead a group that is led here."""
+        return any(driver.leads and self._successors(driver) for driver in self._groups.all.values())
+
+    def tick(self, now_ms: int) -> None:
+        """Transfers the leaderships that are due."""
+        if self._leaving:
+            self._transfer_all()
+        elif now_ms >= self._next_ms:
+            self._next_ms = now_ms + self._settings.balance_interval_ms
+            self._note_peers(now_ms)
+            if self._is_removed:
+                self._transfer_some(self._connected)
+            elif self._disk.shortage:
+                self._transfer_for_space(now_ms)
+            elif self.heirs:
+                self._transfer_some(self.heirs)
+            elif not self._is_paused:
+                self._transfer_due(now_ms)
+
+    @property
+    def _is_paused(self) -> bool:
+        """Whether an administrator wants leaderships to stay where they are."""
+        cluster = self._cluster.state
+        return cluster is not None and bool(cluster.settings.get(Setting.PAUSED))
+
+    @property
+    def _is_removed(self) -> bool:
+        """Whether the cluster wants this node to leave."""
+        return not self._may_lead(self._node)
+
+    def _may_lead(self, node: NodeId) -> bool:
+        cluster = self._cluster.state
+        member = None if cluster is None else cluster.members.get(node)
+        return member is None or member.state not in (NodeState.LEAVING, NodeState.LOST)
+
+    def _preferred(self, group: GroupId) -> NodeId | None:
+        """The node of the first voter in the group's placement that may lead."""
+        cluster = self._cluster.state
+        for placed in () if cluster is None else cluster.placements.get(group, ()):
+            if placed.role == ReplicaRole.VOTER and self._may_lead(placed.node):
+                return placed.node
+        return None
+
+    def _note_peers(self, now_ms: int) -> None:
+        shard_map = self._cluster.shard_map
+        up: dict[NodeId, tuple[bytes, int]] = {}
+        for node in () if shard_map is None else shard_map.nodes:
+            boot_id = self._connected.get(node)
+            if boot_id is not None:
+                known = self._up.get(node)
+                up[node] = known if known is not None and known[0] == boot_id else (boot_id, now_ms)
+        self._up = up
+
+    def _find_elsewhere(self) -> None:
+        """Finds groups led here that prefer another node. Leaders change in groups that are awake, so it
+        looks at all groups only now and then."""
+        groups = self._groups.awake if self._pass % _ALL_GROUPS_PASSES else self._groups.all
+        self._pass += 1
+        for group, driver in groups.items():
+            if driver.leads and self._preferred(group) not in (None, self._node):
+                known, term = self._elsewhere.get(group), int(driver.replica.term)
+                if known is None or known[0] != term:
+                    self._elsewhere[group] = (term, self._pass)
+
+    def _transfer_due(self, now_ms: int) -> None:
+        """Transfers some groups to their preferred nodes, if these are ready."""
+        left = max(1, len(self._groups.all) // GROUPS_DIVISOR)
+        settled_ms = now_ms - self._settings.balance_up_ms
+        self._find_elsewhere()
+        for group in list(self._elsewhere):
+            driver = self._groups.all.get(group)
+            preferred = None if driver is None or not driver.leads else self._preferred(group)
+            if driver is None or preferred is None or preferred == self._node:
+                del self._elsewhere[group]
+                continue
+            is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
+            if is_new or now_ms < self._paused_until_ms(group):
+                continue
+            known = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up.get(preferred)
+            if known is None or known[1] > settled_ms or self._sends_snapshot_to(preferred):
+                continue
+            if driver.transfer(preferred):
+                self._count_transfer(now_ms, group)
+                self._groups.touch(driver)
+                left -= 1
+                if not left:
+                    return
+
+    def _paused_until_ms(self, group: GroupId) -> int:
+        transfer = self._transfers.get(group)
+        return 0 if transfer is None else transfer[0] + (_PAUSE_MS << min(transfer[1], _PAUSES_MAX))
+
+    def _transfer_all(self) -> None:
+        for driver in self._groups.all.values():
+            if driver.leads and not driver.replica.is_handing_over:
+                self._transfer(driver, self._successors(driver))
+
+    def _transfer_some(self, to: Container[NodeId]) -> None:
+        left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
+        for driver in self._groups.all.values():
+            if left and driver.leads and not driver.replica.is_handing_over:
+                staying = [node for node in self._successors(driver) if node in to and self._may_lead(node)]
+                left -= self._transfer(driver, staying)
+
+    def _transfer_for_space(self, now_ms: int) -> None:
+        """Hands groups over since this node's disk is full. A node whose disk is full, too, does not take
+        over. Then the group stays here, and is offered again after a pause."""
+        left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
+        for group, driver in self._groups.all.items():
+            if left and driver.leads and now_ms >= self._paused_until_ms(group):
+                self._count_transfer(now_ms, group)
+                left -= self._transfer(driver, self._successors(driver))
+
+    def _count_transfer(self, now_ms: int, group: GroupId) -> None:
+        at_ms, times = self._transfers.get(group, (now_ms, 0))
+        self._transfers[group] = (now_ms, times + 1 if now_ms - at_ms < _UNSTABLE_MS else 1)
+
+    def _transfer(self, driver: GroupDriver, nodes: list[NodeId]) -> bool:
+        """Hands a group over to the first of these nodes that is ready."""
+        for node in nodes:
+            if driver.transfer(node):
+                self._groups.touch(driver)
+                return True
+        return False
+
+    def _successors(self, driver: GroupDriver) -> list[NodeId]:
+        """Connected nodes with other voters of the group, in the order of its placement, but those last that
+        leave the cluster."""
+        here, up, voters = self._node, self._connected, driver.replica.membership.incoming
+        nodes = driver.leadership.nodes
+        found = [node for one, node in nodes.items() if one in voters and node != here and node in up]
+        return sorted(found, key=self._leaves)
+
+    def _leaves(self, node: NodeId) -> bool:
+        return not self._may_lead(node)

@@ -1,0 +1,72 @@
+"""Finds out at which level an entry was logged that does not carry its level.
+
+A replica applies such entries at the cluster's level. But this node may learn of a new level later than the
+leader that logs the first command which needs it. So before a replica refuses such a command, the node asks
+the leader of group 0, and waits until its own replica of group 0 has applied as much.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import lookup_id_query
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import decode_answer, encode_query
+from quorate.raftgroup.types import Index
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+
+_QUERY: Final = encode_query(lookup_id_query(GROUP_SLOT, 0, 0))
+"""Any linearizable query will do, since its answer has the revision of group 0."""
+
+
+class LevelChecks:
+    """The replicas on this node that wait until the cluster's level is certain."""
+
+    __slots__ = ("_answered", "_groups", "_next", "_send_request", "_sent", "_unsent")
+
+    def __init__(self, groups: Groups, send_request: SendRequest) -> None:
+        self._groups: Final = groups
+        self._send_request: Final = send_request
+        self._next = 0
+        self._sent: dict[int, tuple[GroupId, Index]] = {}
+        """By question: the group, and the last of its entries that were committed before the question."""
+        self._answered: list[tuple[GroupId, Index, int]] = []
+        """The same with the revision that this node's replica of group 0 must have."""
+        self._unsent: list[GroupId] = []
+
+    def take(self, driver: GroupDriver) -> None:
+        """Asks for a group."""
+        driver.applying.asks_level = False
+        self._next += 1
+        self._sent[self._next] = driver.group, driver.applying.last_taken
+        self._send_request(NodePart.LEVELS, self._next, SYSTEM_GROUP, _QUERY)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Takes an answer. Without one, the question is asked again at the next tick."""
+        found = self._sent.pop(origin.request, None)
+        if found is None:
+            return
+        code, revision, _ = decode_answer(answer)
+        if code in (Code.OK, Code.CONDITION):
+            self._answered.append((*found, revision))
+        else:
+            self._unsent.append(found[0])
+
+    def tick(self) -> None:
+        """Lets groups go on whose level is certain."""
+        unsent, self._unsent = self._unsent, []
+        for group in unsent:
+            driver = self._groups.all.get(group)
+            if driver is not None and driver.applying.is_unsure:
+                self.take(driver)
+        answered, self._answered = self._answered, []
+        for group, last, revision in answered:
+            driver = self._groups.all.get(group)
+            if revision > self._groups.all[SYSTEM_GROUP].applying.revision:
+                self._answered.append((group, last, revision))
+            elif driver is not None:
+                driver.applying.level_is_sure(last)
+                self._groups.touch(driver)

@@ -1,0 +1,92 @@
+"""Looks up primitives for groups that must open a partition (see ``group/opening.py``)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import decode_found, lookup_id_query
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import decode_answer, encode_query
+from quorate.router.slots import holds
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.opening import PartitionLookup
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+
+class PartitionLookups:
+    """Sends lookups to the groups that own the primitives' names, and returns their answers."""
+
+    __slots__ = ("_again", "_asked", "_cluster", "_groups", "_next", "_out", "_send_request")
+
+    def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._out: Final = out
+        self._send_request: Final = send_request
+        self._again: list[tuple[GroupId, int]] = []
+        self._asked: dict[int, tuple[GroupId, PartitionLookup]] = {}
+        """Lookups under way, by number. Each gets an answer, if only that its outcome is unknown."""
+        self._next = 0
+
+    def take(self, driver: GroupDriver) -> None:
+        """Sends a group's lookups."""
+        shard_map = self._cluster.shard_map
+        lookups, driver.intake.openings.lookups = driver.intake.openings.lookups, []
+        for lookup in lookups:
+            if shard_map is None:
+                self._again.append((driver.group, lookup.slot))
+                continue
+            self._next += 1
+            self._asked[self._next] = driver.group, lookup
+            slot = lookup.primitive.slot
+            query = lookup_id_query(slot, shard_map.epoch(slot), lookup.primitive.revision)
+            self._send_request(NodePart.LOOKUPS, self._next, shard_map.group(slot), encode_query(query))
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles the answer to a lookup, or to the record that opens a partition."""
+        if origin.connection == NodePart.OPENINGS:
+            self._opened(GroupId(origin.request >> 16), origin.request & 0xFFFF, answer)
+            return
+        asked = self._asked.pop(origin.request, None)
+        if asked is None:
+            return
+        group, lookup = asked
+        driver = self._groups.all.get(group)
+        if driver is None or not driver.leads or driver.intake.openings.asking(lookup.slot) != lookup:
+            return  # The leadership was lost meanwhile. If it is back, another lookup may be under way.
+        code, _, result = decode_answer(answer)
+        if code == Code.OK:
+            found, shard_map = decode_found(result), self._cluster.shard_map
+            is_there = shard_map is None or holds(
+                shard_map.salt, lookup.slot, lookup.primitive, lookup.partition, found.partitions
+            )
+            opened = (found.type, found.config) if is_there else None
+            driver.intake.lookup_answered(lookup.slot, opened, self._out)
+        elif code == Code.CONDITION:
+            driver.intake.lookup_answered(lookup.slot, None, self._out)
+        else:
+            self._again.append((group, lookup.slot))
+        self._groups.touch(driver)
+
+    def _opened(self, group: GroupId, slot: int, answer: bytes) -> None:
+        driver = self._groups.all.get(group)
+        if driver is None or not driver.leads:
+            return
+        if answer[0] in (Code.OK, Code.CONDITION, Code.UNKNOWN_PRIMITIVE):
+            driver.intake.opened(slot, self._out)
+        else:
+            self._again.append((group, slot))
+        self._groups.touch(driver)
+
+    def tick(self) -> None:
+        """Repeats lookups without an answer."""
+        again, self._again = self._again, []
+        for group, slot in again:
+            driver = self._groups.all.get(group)
+            if driver is not None and driver.leads:
+                driver.intake.lookup_failed(slot, self._out)
+                self.take(driver)

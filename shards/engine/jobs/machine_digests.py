@@ -1,0 +1,85 @@
+"""Compares the replicas of users' machines: the leader of a group logs its checkpoints, and a replica that
+differs has its own logged, too; see ``primitives/host/comparing.py``.
+
+A timer of the group repeats a checkpoint that was not logged. A difference is sent again until a leader has
+logged it, or its group no longer has the machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import encode_compare
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+_FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
+"""Answers upon which a difference need not be sent again."""
+
+
+class Comparisons:
+    """What this node logs and reports about users' machines."""
+
+    __slots__ = ("_cluster", "_next", "_node", "_out", "_send_request", "_sent", "_touch", "_unsent")
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, touch: Callable[[GroupDriver], None], out: Outbox,
+        send_request: SendRequest,
+    ) -> None:
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._touch: Final = touch
+        self._out: Final = out
+        self._send_request: Final = send_request
+        self._next = 0
+        self._sent: dict[int, tuple[GroupId, bytes]] = {}
+        """Differences without an answer, by request number."""
+        self._unsent: list[tuple[GroupId, bytes]] = []
+
+    def take(self, driver: GroupDriver) -> None:
+        """Takes what a replica here has found."""
+        comparing = driver.applier.comparing
+        shard_map = self._cluster.shard_map
+        info = None if shard_map is None else shard_map.nodes.get(self._node)
+        name = f"node {self._node}" if info is None else info.name
+        for found in comparing.due:
+            digests = [*found.digests[:-1], (name, found.digests[-1][1])]
+            record = found._replace(digests=digests)
+            if len(digests) > 1:
+                if name not in dict(found.digests):
+                    self._send(driver.group, encode_compare(record))
+            elif driver.leads:
+                driver.intake.propose(encode_compare(record), record, NO_REPLY, self._out)
+                self._touch(driver)
+        comparing.due.clear()
+        for stopped in comparing.news:
+            self._out.alarm(
+                f"the machine {stopped.name} of the class {stopped.kind} is stopped, because its replicas "
+                f"came to different results: {stopped.differs}"
+            )
+        comparing.news.clear()
+        for failure in comparing.failures:
+            self._out.alarm(failure)
+        comparing.failures.clear()
+
+    def _send(self, group: GroupId, record: bytes) -> None:
+        self._next += 1
+        self._sent[self._next] = (group, record)
+        self._send_request(NodePart.COMPARISONS, self._next, group, record)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Takes the answer to a difference. If it was not logged, it is sent again at the next tick."""
+        found = self._sent.pop(origin.request, None)
+        if found is not None and answer[0] not in _FINAL:
+            self._unsent.append(found)
+
+    def tick(self) -> None:
+        """Sends again what was not logged."""
+        unsent, self._unsent = self._unsent, []
+        for group, record in unsent:
+            self._send(group, record)

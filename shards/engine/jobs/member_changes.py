@@ -1,0 +1,147 @@
+"""Changes the members of the groups that this node leads, until they are as group 0 places them.
+
+Nothing is compared while nothing changes: a group is looked at when its placement or its membership has
+changed, and then at each tick until both agree. Every replica does so, so a new leader just goes on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.membership import encode_membership
+from quorate.raftgroup.types import EntryKind, Membership, ReplicaId
+from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.leadership import TRANSFER_LAG_ENTRIES
+from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.records import place_record
+from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
+
+PLACE_RETRY_MS: Final = 1000
+"""Interval at which a leader tells group 0 again that replicas have left."""
+HAND_OVER_MS: Final = 5000
+"""A leader that leaves its group tries to hand over first, once in this time."""
+
+
+class MemberChanges:
+    """The groups of this node whose members are not as placed yet."""
+
+    __slots__ = (
+        "_asked_ms", "_cluster", "_committed", "_connected", "_groups", "_handed_over_ms", "_send_request",
+        "_unfinished",
+    )
+
+    def __init__(
+        self, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes], send_request: SendRequest,
+    ) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._send_request: Final = send_request
+        self._unfinished: dict[GroupId, None] = {}
+        self._asked_ms: dict[GroupId, int] = {}
+        """When group 0 was asked to forget a group's replicas that have left."""
+        self._handed_over_ms: dict[GroupId, int] = {}
+        """When this node began to hand a group over, because its own replica leaves."""
+        self._committed: dict[GroupId, int] = {}
+        """What each group had committed when this node, as its leader, began the present step."""
+
+    def unfinished(self) -> list[GroupId]:
+        """The groups that this node leads and that are not as placed yet."""
+        groups = self._groups.all
+        return [group for group in self._unfinished if groups[group].leads]
+
+    def state_changed(self, groups: Collection[GroupId] | None) -> None:
+        """The cluster's state has changed for these groups; None: for all."""
+        drivers = self._groups.all
+        for group in list(drivers) if groups is None else groups:
+            if group in drivers:
+                self.changed(drivers[group])
+
+    def changed(self, driver: GroupDriver) -> None:
+        """A group's placement or membership has changed."""
+        group, placed = driver.group, self._placed(driver.group)
+        self._committed.pop(group, None)
+        has_left = any(one.role == ReplicaRole.LEAVING for one in placed)
+        if placed and (has_left or not is_as_placed(driver.replica.membership, placed)):
+            self._unfinished[group] = None
+        else:
+            self.closed(group)
+
+    def closed(self, group: GroupId) -> None:
+        """The group needs no change any more, or has no replica here."""
+        self._unfinished.pop(group, None)
+        self._asked_ms.pop(group, None)
+        self._handed_over_ms.pop(group, None)
+        self._committed.pop(group, None)
+
+    def tick(self, now_ms: int) -> None:
+        """Takes the next step in each unfinished group that this node leads."""
+        for group in self._unfinished:
+            driver = self._groups.all[group]
+            if not driver.leads:
+                self._committed.pop(group, None)
+            elif not driver.replica.is_handing_over:
+                self._advance(now_ms, driver, self._placed(group))
+
+    def _placed(self, group: GroupId) -> tuple[PlacedReplica, ...]:
+        """The group's placement; empty if it has none, or while the cluster's level does not allow changes.
+        """
+        cluster = self._cluster.state
+        if cluster is None or cluster.level < LEVEL_OF_CHANGES:
+            return ()
+        return cluster.placements.get(group, ())
+
+    def _advance(self, now_ms: int, driver: GroupDriver, placed: tuple[PlacedReplica, ...]) -> None:
+        replica = driver.replica
+        if is_as_placed(replica.membership, placed):
+            if replica.spread_membership():
+                self._tell_left(now_ms, driver.group, placed)
+            self._groups.touch(driver)
+            return
+        caught_up = self._caught_up(driver)
+        wanted = next_membership(replica.membership, placed, caught_up)
+        if wanted is None:
+            return
+        if replica.id not in wanted.incoming and self._hand_over(now_ms, driver, wanted, caught_up):
+            return
+        if replica.propose(encode_membership(wanted), EntryKind.MEMBERSHIP) is not None:
+            self._groups.touch(driver)
+
+    def _caught_up(self, driver: GroupDriver) -> dict[ReplicaId, NodeId]:
+        """The connected replicas that lack few entries, with their nodes. A few may be large, or all the data
+        that there is, so they must be newer than this step."""
+        replica, up = driver.replica, self._connected
+        newer = replica.last_index - self._committed.setdefault(driver.group, replica.commit)
+        lag = min(TRANSFER_LAG_ENTRIES, max(newer, 0))
+        return {
+            member: node for member, node in driver.leadership.nodes.items()
+            if member == replica.id or (node in up and replica.is_up_to_date(member, lag))
+        }
+
+    def _hand_over(
+        self, now_ms: int, driver: GroupDriver, wanted: Membership, caught_up: dict[ReplicaId, NodeId]
+    ) -> bool:
+        """Hands the leadership to a voter that stays, so that the group needs no election when this replica
+        leaves. False if there is none, or it did not take over: then the change comes first."""
+        if now_ms < self._handed_over_ms.get(driver.group, now_ms - HAND_OVER_MS) + HAND_OVER_MS:
+            return False
+        for voter in wanted.incoming:
+            if voter in driver.replica.membership.incoming and voter in caught_up:
+                self._handed_over_ms[driver.group] = now_ms
+                if driver.transfer(caught_up[voter]):
+                    self._groups.touch(driver)
+                    return True
+        return False
+
+    def _tell_left(self, now_ms: int, group: GroupId, placed: tuple[PlacedReplica, ...]) -> None:
+        """Asks group 0 to forget the replicas that have left."""
+        if now_ms >= self._asked_ms.get(group, now_ms - PLACE_RETRY_MS) + PLACE_RETRY_MS:
+            self._asked_ms[group] = now_ms
+            remaining = [one for one in placed if one.role != ReplicaRole.LEAVING]
+            self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, place_record(group, placed, remaining))

@@ -1,0 +1,53 @@
+"""The next change of a group's membership on its way to the placement that group 0 wants.
+
+New replicas are added as learners. Once all of them have caught up, one joint change turns them into voters
+and removes the replicas that leave.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Sequence
+
+from quorate.raftgroup.membership import members_of
+from quorate.raftgroup.types import Membership, ReplicaId
+from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
+
+
+def with_role(placed: Iterable[PlacedReplica], role: int) -> tuple[ReplicaId, ...]:
+    """The replicas that a placement gives this :class:`ReplicaRole`, in its order."""
+    return tuple(one.replica for one in placed if one.role == role)
+
+
+def is_as_placed(membership: Membership, placed: Sequence[PlacedReplica]) -> bool:
+    """Whether the group has the voters and learners that the placement wants, and no others. Replicas that
+    leave are gone then, though the placement may still list them."""
+    if membership.outgoing:
+        return False
+    voters, learners = with_role(placed, ReplicaRole.VOTER), with_role(placed, ReplicaRole.LEARNER)
+    return set(membership.incoming) == set(voters) and set(membership.learners) == set(learners)
+
+
+def next_membership(
+    membership: Membership, placed: Sequence[PlacedReplica], caught_up: Container[ReplicaId]
+) -> Membership | None:
+    """The membership to propose next, or None if there is nothing to do for now.
+
+    ``caught_up``: the replicas that are connected and lack few entries, the leader included. A new voter must
+    be among them, and a majority of the new voters, or the group could not commit anything after the change.
+    """
+    if membership.outgoing:
+        return None  # The leader leaves a joint membership by itself.
+    voters, learners = with_role(placed, ReplicaRole.VOTER), with_role(placed, ReplicaRole.LEARNER)
+    members = members_of(membership)
+    missing = {replica for replica in voters + learners if replica not in members}
+    if missing:
+        return Membership(membership.incoming, learners=tuple(sorted(missing.union(membership.learners))))
+    remaining = tuple(sorted(set(membership.learners).intersection(learners)))
+    if set(membership.incoming) == set(voters):
+        return None if len(remaining) == len(membership.learners) else Membership(voters, learners=remaining)
+    if any(voter not in membership.incoming and voter not in caught_up for voter in voters):
+        return None
+    if 2 * sum(voter in caught_up for voter in voters) <= len(voters):
+        return None
+    demoted = tuple(sorted(set(membership.incoming).intersection(learners)))
+    return Membership(voters, membership.incoming, remaining, demoted)

@@ -1,0 +1,153 @@
+"""The slot moves that this node carries out: those whose source group it leads.
+
+Group 0's state lists all moves. The node compares it with the groups that it leads, and with the slots that
+are frozen there, whenever one of them changes and at every tick.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.shards.engine.jobs.move_sender import MoveSender
+from quorate.shards.engine.jobs.outgoing_moves import NEVER_MS, OutgoingMove, Phase
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import Origin, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.state import ClusterState, SlotMove
+
+NO_GROUP: Final = GroupId(0)
+"""Stands for the target of a move that has ended, to which nothing is sent any more."""
+COPIES_MAX: Final = 4
+"""Moves that a node copies at a time. The others wait."""
+
+
+class Moves:
+    """The moves under way on this node."""
+
+    __slots__ = (
+        "_cluster", "_frozen", "_groups", "_looks", "_now_ms", "_out", "_running", "_send_request", "_sender",
+        "ended",
+    )
+
+    def __init__(
+        self, cluster: KnownCluster, groups: Groups, out: Outbox, settings: EngineSettings,
+        send_request: SendRequest,
+    ) -> None:
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._out: Final = out
+        self._sender: Final = MoveSender(settings, send_request)
+        self._running: dict[int, OutgoingMove] = {}
+        self._frozen: dict[GroupId, None] = {}
+        """Groups with a replica here that has frozen slots."""
+        self._looks = False
+        """Whether a state has changed since it was last compared with the moves under way."""
+        self._now_ms = 0
+        self.ended = 0
+        """Moves that this node worked on, as the source, and that are over."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether a round has nothing to do here."""
+        return not self._running and not self._looks
+
+    @property
+    def due_ms(self) -> int:
+        """When the next round is due for moves, if nothing happens before."""
+        return min([move.due_ms for move in self._running.values()]) if self._running else NEVER_MS
+
+    def describe(self) -> list[dict[str, Any]]:
+        """Returns the progress of each move, in plain values."""
+        return [move.describe() for move in self._running.values()]
+
+    def changed(self, driver: GroupDriver) -> None:
+        """Notes that a replica was opened, leads frozen slots, or has applied a step of a move."""
+        driver.applying.has_moved = False
+        if driver.applying.opened is not None and driver.applier.frozen:
+            self._frozen[driver.group] = None
+        else:
+            self._frozen.pop(driver.group, None)
+        driver.reads.resume_listings()
+        self._groups.touch(driver)
+        for move in driver.intake.held.moves:
+            if move not in driver.applier.frozen and move not in self._running:
+                driver.intake.resume(move, self._out)  # A former leader had logged the end of the move.
+        self._looks = True
+
+    def state_changed(self) -> None:
+        """Notes that group 0's state has changed."""
+        self._looks = True
+
+    def tick(self) -> None:
+        """Looks for moves of groups that this node leads since a moment ago."""
+        state = self._cluster.state
+        self._looks = bool(self._running or self._frozen or (state is not None and state.moves))
+
+    def round(self, now_ms: int) -> None:
+        """Takes the next steps of all moves. Call it after the round's flushes, if the store takes writes."""
+        self._now_ms = now_ms
+        if self._looks:
+            self._looks = False
+            self._look(now_ms)
+        for move in list(self._running.values()):
+            if move.is_led:
+                move.advance(now_ms)
+            if move.phase == Phase.DONE or not move.is_led:
+                self._end(move)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Takes the answer to a request."""
+        found = self._sender.answered(origin.request)
+        move = None if found is None else self._running.get(found[0])
+        if found is not None and move is not None:
+            move.answered(self._now_ms, found[1], answer)
+
+    def _end(self, move: OutgoingMove) -> None:
+        move.end()
+        self.ended += 1
+        del self._running[move.id]
+
+    def _look(self, now_ms: int) -> None:
+        """Compares the moves under way with what group 0 and the groups led here say."""
+        for move in list(self._running.values()):
+            if not move.is_led:
+                self._end(move)
+        state = self._cluster.state
+        if state is None:
+            return
+        for group in list(self._frozen):
+            driver = self._groups.all.get(group)
+            if driver is None:
+                del self._frozen[group]
+            elif driver.leads and driver.applied_inherited:
+                self._look_at_frozen(state, driver)
+        copies = sum(move.phase == Phase.COPY for move in self._running.values())
+        for listed in state.moves.values():
+            if copies >= COPIES_MAX:
+                break
+            source = self._groups.all.get(listed.source)
+            if source is None or not source.leads or not source.applied_inherited:
+                continue
+            if listed.id not in self._running:
+                self._start(state, source, listed)
+                copies += 1
+        for move in list(self._running.values()):
+            move.state_changed(now_ms, state)
+
+    def _look_at_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
+        """Continues the moves of former leaders that have frozen slots. Group 0 may have ended them."""
+        for number, frozen in driver.applier.frozen.items():
+            if number in self._running or state.next_move <= number:
+                continue  # This node's replica of group 0 may not know the move yet.
+            ended = SlotMove(number, driver.group, NO_GROUP, tuple(frozen.slots))
+            self._start(state, driver, state.moves.get(number, ended))
+
+    def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
+        epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}
+        self._running[move.id] = OutgoingMove(
+            self._cluster, self._groups, self._out, driver, move, epochs, self._sender
+        )

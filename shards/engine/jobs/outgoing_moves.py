@@ -1,0 +1,417 @@
+"""One move of slots, as the leader of the source group carries it out.
+
+The leader copies the rows while its group serves the slots, freezes them once little is left, sends the rest,
+and has the target group activate them. The activation decides: from that entry on the slots belong to the
+target. Then group 0 publishes the new map, and the source drops the slots.
+
+Nothing here survives the leader. The next one finds out what was done from group 0's state, from the slots
+that are frozen in its own group, and from the target. Each request may be lost, or be logged twice.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.moving.export import SlotExport
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import (
+    Move,
+    MoveState,
+    MoveStep,
+    decode_answer,
+    decode_progress,
+    encode_move,
+    encode_slots,
+)
+from quorate.raftgroup.types import Index
+from quorate.shards.engine.jobs.move_sender import MoveSender
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.records import end_move_record
+from quorate.shards.replica.system.state import ClusterState, SlotMove
+
+CHUNK_BYTES: Final = 32 << 10
+CHUNKS_MAX: Final = 4
+"""Chunks under way while the group serves the slots."""
+FROZEN_CHUNKS_MAX: Final = 32
+"""Chunks under way once the slots are frozen."""
+REST_ROWS: Final = 256
+"""Slots freeze when about so many rows are left. Each try allows twice as many, since clients may write
+faster than rows are copied."""
+RETRY_MS: Final = 50
+RETRIES_MAX: Final = 20
+"""While rows are copied, the interval of retries grows up to so many times ``RETRY_MS``. It stays short once
+clients wait."""
+FREEZE_GAP_MS: Final = 200
+"""After slots have left a group, no others freeze there for so long. Former clients need these gaps: they
+count no confirmation while they have something in frozen slots."""
+CONFIRM_GAP_MS_MAX: Final = 3000
+"""The gap lasts until each client that asked meanwhile has its lease confirmed. A client that has vanished
+extends it to so much."""
+PUBLISHED_MS: Final = 1000
+"""Group 0 is asked again if its state has not changed after this time."""
+NEVER_MS: Final = 1 << 62
+_TERM_SHIFT: Final = 24
+"""The bits below the term count the attempts of one leader."""
+_ACTIVATION: Final = -1
+"""Stands for the activation where chunks have their numbers."""
+
+
+class Phase:
+    """How far a move is, as this leader knows."""
+
+    COPY: Final = 0
+    """The rows go to the target while the group serves the slots."""
+    FREEZE: Final = 1
+    """The record that freezes the slots is proposed."""
+    FINISH: Final = 2
+    """The slots are frozen. The rest goes to the target, which then activates them."""
+    PUBLISH: Final = 3
+    """The target owns the slots. Group 0 has to publish it."""
+    RELEASE: Final = 4
+    """Group 0 has published it. The source drops the slots."""
+    REFUSE: Final = 5
+    """The slots are frozen by an attempt that cannot be finished. The target has to refuse it."""
+    THAW: Final = 6
+    """The target has refused it. The source serves the slots again."""
+    DONE: Final = 7
+
+
+PHASES: Final = (
+    "copying", "freezing", "activating", "publishing", "releasing", "refusing", "thawing", "done",
+)
+
+
+class OutgoingMove:
+    """A move whose source group this node leads."""
+
+    __slots__ = (
+        "_activates", "_again_ms", "_asked", "_attempts", "_cluster", "_driver", "_epochs", "_export",
+        "_flush", "_groups", "_out", "_passed", "_repeats", "_rest_rows", "_sender", "_times", "_tries",
+        "_unacknowledged", "attempt", "id", "phase", "slots", "source", "target", "term",
+    )
+
+    def __init__(
+        self, cluster: KnownCluster, groups: Groups, out: Outbox, driver: GroupDriver, move: SlotMove,
+        epochs: dict[int, int], sender: MoveSender,
+    ) -> None:
+        """``epochs``: those of the slots, by the version of group 0's state that lists the move."""
+        self.id: Final = move.id
+        self.source: Final[GroupId] = move.source
+        self.target: Final[GroupId] = move.target
+        self.slots: Final = move.slots
+        self.term: Final = driver.replica.term
+        self.attempt = 0
+        self.phase = Phase.COPY
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._out: Final = out
+        self._driver: Final = driver
+        self._epochs: Final = epochs
+        self._sender: Final = sender
+        self._export: SlotExport | None = None
+        self._attempts = 0
+        self._asked = 0
+        """Requests without an answer."""
+        self._again_ms = 0
+        """Nothing happens before this time, since the last request has failed."""
+        self._tries = 0
+        """How many requests have failed in a row."""
+        self._unacknowledged: dict[int, bytes] = {}
+        """The chunks that the target has not acknowledged, by number."""
+        self._repeats = False
+        """Whether one of them was lost, so that all are sent again."""
+        self._activates = False
+        """Whether the activation is under way."""
+        self._passed = False
+        """Whether all rows were copied once."""
+        self._rest_rows = REST_ROWS
+        self._flush: Index | None = None
+        """The entry up to which the state must be written before the slots freeze."""
+        self._times: Final = [0, 0, 0, 0]
+        """When requests began to wait, and when the slots were frozen, the rest was sent, and the target had
+        activated the slots."""
+        frozen = driver.applier.frozen.get(self.id)
+        if frozen is not None:  # By a former leader.
+            self.attempt = frozen.attempt
+            self.phase = Phase.REFUSE
+            driver.intake.hold(self.id, self.slots, self._out)
+
+    @property
+    def is_led(self) -> bool:
+        """Whether this node still leads the source group, in the same term."""
+        driver = self._driver
+        if self._groups.all.get(self.source) is not driver:
+            return False
+        return driver.leads and driver.replica.term == self.term
+
+    @property
+    def due_ms(self) -> int:
+        """When to call :meth:`advance`, if no answer comes before."""
+        if self._asked:
+            return NEVER_MS
+        return self._again_ms or self._sender.free_ms
+
+    def describe(self) -> dict[str, Any]:
+        """Returns the progress in plain values."""
+        return {
+            "id": self.id, "source": self.source, "target": self.target, "slots": len(self.slots),
+            "step": PHASES[self.phase], "rows_left": 0 if self._export is None else self._export.left,
+        }
+
+    def end(self) -> None:
+        """Forgets the copy and all requests, because the move is done, or this node leads no more."""
+        self._sender.forget(self.id)
+        self._end_export()
+
+    def _end_export(self) -> None:
+        if self._export is not None:
+            self._driver.applier.end_export(self._export)
+            self._export = None
+
+    def _enter(self, phase: int) -> None:
+        self._sender.forget(self.id)
+        self.phase = phase
+        self._asked = self._again_ms = self._tries = 0
+
+    def state_changed(self, now_ms: int, state: ClusterState) -> None:
+        """Compares the move with group 0's state, which may have ended it."""
+        if self.id in state.moves or state.next_move <= self.id or self.phase >= Phase.THAW:
+            return
+        if state.shard_map.group(self.slots[0]) != self.source:
+            if self.phase != Phase.RELEASE:
+                self._driver.intake.left(self.id, self.slots, self._out)
+                self._report(now_ms)
+                self._enter(Phase.RELEASE)
+        elif self.id in self._driver.applier.frozen:
+            self._enter(Phase.THAW)  # Only after the target has refused does a leader end a move like this.
+        else:
+            self._driver.intake.resume(self.id, self._out)
+            self._enter(Phase.DONE)
+
+    def _report(self, now_ms: int) -> None:
+        """Notes how long clients had to wait, and for what."""
+        if self.phase == Phase.PUBLISH and self._times[-1]:
+            times = [*self._times, now_ms]
+            freeze, rest, activate, publish = (after - before for before, after in pairwise(times))
+            self._out.note(
+                f"group {self.source} gave {len(self.slots)} slots to group {self.target}; they paused for "
+                f"{now_ms - times[0]} ms: "
+                f"freeze {freeze}, copy {rest}, activate {activate}, publish {publish}"
+            )
+
+    # --- Steps --------------------------------------------------------------------------------------
+
+    def advance(self, now_ms: int) -> None:
+        """Takes the next steps. Call it only while the store has everything that was written."""
+        if now_ms < self._again_ms:
+            return
+        self._again_ms = 0
+        if self.phase == Phase.COPY:
+            self._copy(now_ms)
+        elif self.phase == Phase.FINISH:
+            self._finish(now_ms)
+        elif not self._asked:
+            self._ask()
+
+    def _ask(self) -> None:
+        """Sends the request of a phase that has only one."""
+        if self.phase == Phase.PUBLISH:
+            self._send(0, SYSTEM_GROUP, end_move_record(self.id, done=True))
+        elif self.phase == Phase.RELEASE:
+            shard_map = self._cluster.shard_map
+            self._log(MoveStep.RELEASE, self.source, 0 if shard_map is None else shard_map.version)
+        elif self.phase == Phase.REFUSE:
+            self._log(MoveStep.REFUSE, self.target)
+        elif self.phase == Phase.THAW:
+            self._log(MoveStep.THAW, self.source)
+
+    def _log(self, step: int, group: GroupId, number: int = 0, body: bytes = b"") -> None:
+        self._send(0, group, encode_move(Move(step, self.id, self.attempt, number, body)))
+
+    def _send(self, chunk: int, group: GroupId, record: bytes) -> None:
+        self._asked += 1
+        self._sender.send(self.id, chunk, group, record)
+
+    def _continue(self) -> None:
+        """Goes on in the node's next round."""
+        self._groups.touch(self._driver)
+
+    def _begin(self) -> SlotExport:
+        """Begins an attempt. Its number is higher than those of all former leaders."""
+        self._attempts += 1
+        self.attempt = self.term << _TERM_SHIFT | self._attempts
+        self._unacknowledged.clear()
+        self._repeats = self._activates = self._passed = False
+        self._rest_rows, self._flush = REST_ROWS, None
+        self._export = self._driver.applier.export(self.id, self.attempt, self._epochs)
+        return self._export
+
+    def _copy(self, now_ms: int) -> None:
+        """Sends rows until few are left, and then freezes the slots."""
+        export = self._export or self._begin()
+        applying = self._driver.applying
+        if self._flush is not None and applying.flushed_index >= self._flush:
+            self._flush = None
+            if export.left <= self._rest_rows and self._may_freeze(now_ms):
+                self._freeze(now_ms)
+                return
+            self._rest_rows *= 2
+        self._stage(now_ms, export)
+        self._passed = self._passed or not export.left
+        if self._passed and not self._unacknowledged and not self._may_freeze(now_ms):
+            self._flush, self._rest_rows = None, REST_ROWS
+            self._again_ms = now_ms + RETRY_MS
+        elif self._passed and not self._unacknowledged:
+            # The export lacks what is not written yet.
+            if self._flush is None:
+                self._flush = applying.applied
+                applying.flush_soon()
+            self._continue()
+
+    def _may_freeze(self, now_ms: int) -> bool:
+        """Whether no other slots of the source are frozen, and clients have renewed their leases since."""
+        driver = self._driver
+        if driver.applier.frozen or driver.intake.held.moves:
+            return False
+        since_ms = now_ms - self._sender.freeze_ms.get(self.source, 0)
+        return since_ms >= (CONFIRM_GAP_MS_MAX if driver.leases.unconfirmed else 0)
+
+    def _stage(self, now_ms: int, export: SlotExport) -> None:
+        """Sends chunks to the target, as many as may be under way, or repeats those that were lost."""
+        if self._repeats:
+            if not self._asked:
+                self._repeats = False
+                for number, record in self._unacknowledged.items():
+                    self._send(number, self.target, record)
+            return
+        is_frozen = self.phase == Phase.FINISH
+        chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX
+        while len(self._unacknowledged) < chunks_max and (is_frozen or now_ms >= self._sender.free_ms):
+            number = export.chunks
+            body = export.stage(CHUNK_BYTES)
+            if body is None:
+                if export.left:  # It has read many rows, but found nothing to send yet.
+                    self._continue()
+                return
+            record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
+            self._unacknowledged[number] = record
+            self._sender.spend(now_ms, len(record))
+            self._send(number, self.target, record)
+
+    def _freeze(self, now_ms: int) -> None:
+        """Proposes to freeze the slots. From here on requests for them wait."""
+        self._enter(Phase.FREEZE)
+        self._times[0], self._times[-1] = now_ms, 0
+        self._driver.leases.unconfirmed.clear()
+        self._driver.intake.hold(self.id, self.slots, self._out)
+        self._log(MoveStep.FREEZE, self.source, 0, encode_slots(self._epochs))
+
+    def _finish(self, now_ms: int) -> None:
+        """Sends the rest, and the activation right behind it."""
+        export = self._export
+        if export is None:
+            self._enter(Phase.REFUSE)
+            return
+        self._stage(now_ms, export)
+        if self._repeats or self._activates:
+            return
+        if export.is_complete:
+            self._times[2] = now_ms
+            self._activates = True
+            record = Move(MoveStep.ACTIVATE, self.id, self.attempt, export.chunks, export.activation())
+            self._send(_ACTIVATION, self.target, encode_move(record))
+        elif self._driver.applying.is_dirty:
+            self._driver.applying.flush_soon()
+            self._continue()
+
+    # --- Answers ------------------------------------------------------------------------------------
+
+    def answered(self, now_ms: int, chunk: int, answer: bytes) -> None:
+        """Takes the answer to a request of this phase."""
+        self._asked -= 1
+        self._continue()
+        code, _, result = decode_answer(answer)
+        if code not in (Code.OK, Code.CONDITION):
+            self._failed(now_ms, chunk)
+            return
+        self._tries = 0
+        is_done = code == Code.OK
+        if self.phase in (Phase.COPY, Phase.FINISH):
+            self._target_answered(now_ms, chunk, is_done, result)
+        elif self.phase == Phase.FREEZE:
+            if is_done:
+                self._times[1] = now_ms
+                self._enter(Phase.FINISH)
+            else:  # The state of group 0 here is old, or another move has frozen one of the slots.
+                self._driver.intake.resume(self.id, self._out)
+                self._copy_again(now_ms)
+        elif self.phase == Phase.PUBLISH:
+            self._again_ms = now_ms + PUBLISHED_MS
+        elif self.phase == Phase.RELEASE:
+            self._sender.freeze_ms[self.source] = now_ms + FREEZE_GAP_MS
+            self._enter(Phase.DONE)
+        elif self.phase == Phase.REFUSE:
+            if is_done:
+                self._enter(Phase.THAW)
+            elif decode_progress(result).state == MoveState.ACTIVATED:
+                self._enter(Phase.PUBLISH)
+            else:
+                self._failed(now_ms, chunk)
+        elif self.phase == Phase.THAW:
+            frozen = self._driver.applier.frozen.get(self.id)
+            if frozen is None:
+                self._driver.intake.resume(self.id, self._out)
+                self._copy_again(now_ms)
+            else:  # By another attempt.
+                self.attempt = frozen.attempt
+                self._enter(Phase.REFUSE)
+
+    def _target_answered(self, now_ms: int, chunk: int, is_done: bool, result: bytes) -> None:
+        """Takes the target's answer to a chunk or to the activation."""
+        if is_done:
+            if chunk == _ACTIVATION:
+                self._times[3] = now_ms
+                self._end_export()
+                self._enter(Phase.PUBLISH)
+            else:
+                self._unacknowledged.pop(chunk, None)
+            return
+        progress = decode_progress(result)
+        if progress.state == MoveState.ACTIVATED:
+            self._end_export()
+            self._enter(Phase.PUBLISH)
+        elif (
+            progress.state == MoveState.STAGING and progress.attempt == self.attempt
+            and progress.chunks in self._unacknowledged
+        ):
+            self._repeats = True  # That chunk was lost.
+            self._activates = False
+        elif self.phase == Phase.COPY:
+            self._copy_again(now_ms)
+        else:
+            self._end_export()
+            self._enter(Phase.REFUSE)
+
+    def _copy_again(self, now_ms: int) -> None:
+        """Begins another attempt, after a while."""
+        self._end_export()
+        self._enter(Phase.COPY)
+        self._again_ms = now_ms + RETRIES_MAX * RETRY_MS
+
+    def _failed(self, now_ms: int, chunk: int) -> None:
+        """Repeats a request that had no effect, or whose outcome is unknown: at first at once, since another
+        leader may be known by now."""
+        if self.phase == Phase.FREEZE:  # It was not logged, unless the leadership is lost.
+            self._driver.intake.resume(self.id, self._out)
+            self._enter(Phase.COPY)
+        elif chunk == _ACTIVATION:
+            self._activates = False
+        elif self.phase in (Phase.COPY, Phase.FINISH):
+            self._repeats = True
+        self._again_ms = now_ms + min(self._tries, RETRIES_MAX if self.phase == Phase.COPY else 1) * RETRY_MS
+        self._tries += 1

@@ -1,0 +1,306 @@
+"""Leaders compare the replicas of their groups, so that a difference is noticed without being asked.
+
+For each comparison, the leader of a group logs a marker. Every replica hashes a window of its state as of
+that entry, and sends the hash to the leader; see ``shards/replica/group/hashing.py``. The next marker of the
+group asks for the next window. A node has one comparison under way, and takes turns among the groups that it
+leads.
+
+A group is compared again only if it has changed since, or if the node of a replica has restarted, perhaps
+with another release. So groups at rest stay at rest. While an older release leads a group, the first of the
+newer nodes does this instead. Replicas on nodes of older releases hash their whole state each time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_WINDOWS
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.hashing import PACED, Nonce, StateHash
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Disk
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.levels import Levels
+
+WINDOW_ROWS: Final = 20_000
+WINDOW_BYTES: Final = 16 << 20
+"""A window ends at the first of these two limits."""
+LOOKED_AT_A_TICK: Final = 64
+"""Groups that a tick looks at, at most."""
+TURN_MS: Final = 1000
+"""Interval at which a node looks at its groups."""
+REST: Final = 4
+"""A group is left alone for so many times as long as its last comparison took, if that is longer than the
+usual interval."""
+
+
+class Difference(NamedTuple):
+    """Replicas of a group that differ."""
+
+    nodes: tuple[NodeId, ...]
+    """Those that differ from most others, or all if there is no majority."""
+    others: tuple[NodeId, ...]
+    """The majority, whose replicas are equal."""
+
+
+class Compared:
+    """What the leader knows of the replicas of one group."""
+
+    __slots__ = ("began_ms", "boots", "changes", "difference", "due_ms", "start")
+
+    def __init__(self, due_ms: int) -> None:
+        self.due_ms = due_ms
+        self.began_ms = 0
+        """When the last comparison began."""
+        self.start = b""
+        """The key at which the next window begins. It is empty between two comparisons."""
+        self.changes = -1
+        """``Applying.changes`` when the last comparison began."""
+        self.boots: dict[NodeId, bytes] = {}
+        """The boot ids of the replicas' nodes that have answered then."""
+        self.difference: Difference | None = None
+
+    def is_left_alone(self, now_ms: int) -> bool:
+        """Whether there is nothing to look at yet."""
+        return now_ms < self.due_ms and not self.start and self.difference is None
+
+
+class Window:
+    """A marker under way."""
+
+    __slots__ = (
+        "began_ms", "boots", "digests", "following", "group", "heard_ms", "is_refused", "missing", "number",
+    )
+
+    def __init__(self, group: GroupId, number: int, boots: Mapping[NodeId, bytes], now_ms: int) -> None:
+        self.group: Final = group
+        self.number: Final = number
+        self.boots: Final = boots
+        """The boot ids of the nodes that are to answer."""
+        self.missing: Final = set(boots)
+        """Nodes whose hash has not come."""
+        self.digests: Final[dict[NodeId, tuple[int, bytes, int]]] = {}
+        """By node: revision, digest and number of rows."""
+        self.following: bytes | None = None
+        """Where the next window begins, by the replica here."""
+        self.is_refused = False
+        self.began_ms = self.heard_ms = now_ms
+
+
+class ReplicaComparisons:
+    """The comparisons that this node makes."""
+
+    __slots__ = (
+        "_alarm", "_boot_id", "_cluster", "_compared", "_connected", "_disk", "_groups", "_levels", "_node",
+        "_number", "_queue", "_send_request", "_settings", "_turn_ms", "_window", "ended",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
+        up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], alarm: Callable[[str], object],
+        settings: EngineSettings, disk: Disk, send_request: SendRequest,
+    ) -> None:
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._boot_id: Final = boot_id
+        self._connected: Final = up
+        self._levels: Final = levels
+        self._alarm: Final = alarm
+        self._settings: Final = settings
+        self._disk: Final = disk
+        self._send_request: Final = send_request
+        self._compared: Final[dict[GroupId, Compared]] = {}
+        self._window: Window | None = None
+        self._number = PACED
+        self._queue: Final[deque[GroupId]] = deque()
+        """The groups that this turn has not looked at."""
+        self._turn_ms = 0
+        """When the next turn begins."""
+        self.ended = 0
+        """Comparisons of whole groups since the start."""
+
+    def differing(self) -> list[dict[str, Any]]:
+        """The groups whose replicas differ, as far as this node has compared them: ``group``, the ``nodes``
+        that differ from most others, or all if there is no majority, and the same in words."""
+        return [
+            {
+                "group": group, "nodes": self._names(known.difference.nodes),
+                "differs": self._describe(known.difference),
+            } for group, known in sorted(self._compared.items()) if known.difference is not None
+        ]
+
+    # --- Beginning ----------------------------------------------------------------------------------
+
+    def tick(self, now_ms: int) -> None:
+        """Ends the comparison under way if it is complete or takes too long, and begins the next one."""
+        window = self._window
+        if window is not None:
+            if window.missing and not window.is_refused and not self._is_over(now_ms, window):
+                return
+            self._window = None
+            self._settle(now_ms, window)
+        if self._disk.shortage or self._cluster.shard_map is None:
+            return
+        if not self._queue:
+            if now_ms < self._turn_ms:
+                return
+            self._turn_ms = now_ms + TURN_MS
+            self._queue.extend(self._groups)
+        for _ in range(min(LOOKED_AT_A_TICK, len(self._queue))):
+            if self._begin(now_ms, self._queue.popleft()):
+                return
+
+    def _begin(self, now_ms: int, group: GroupId) -> bool:
+        """Logs a marker for the next window of a group if one is due."""
+        driver, known = self._groups.get(group), self._compared.get(group)
+        if driver is not None and known is not None and driver.leads and known.is_left_alone(now_ms):
+            return False  # That is so for most groups, of which there may be thousands.
+        nodes = set() if driver is None or self._is_led_elsewhere(driver) else self._placed(group)
+        if driver is None or len(nodes) < 2 or not self._is_in_charge(driver, nodes):
+            self._compared.pop(group, None)
+            return False
+        interval_ms = self._settings.compare_interval_ms
+        if known is None:
+            known = self._compared[group] = Compared(now_ms + interval_ms)
+        if known.difference is not None and not nodes.issuperset(known.difference.nodes):
+            known.difference, known.changes = None, -1  # A replica that differed is no longer there.
+        present = nodes & {self._node, *self._connected}
+        boots = self._boots(present)
+        if not known.start:
+            changes = driver.applying.changes
+            is_due = known.difference is not None or known.changes != changes or known.boots != boots
+            if now_ms < known.due_ms:
+                return False
+            if not is_due or len(present) < 2:
+                known.due_ms = now_ms + interval_ms
+                return False
+            known.began_ms, known.changes, known.boots = now_ms, changes, boots
+        self._number += 1
+        nonce = Nonce(self._node, self._boot_id, self._number)
+        if all(self._knows_windows(node) for node in present):
+            nonce = nonce._replace(start=known.start, rows_max=WINDOW_ROWS, bytes_max=WINDOW_BYTES)
+        self._window = Window(group, self._number, boots, now_ms)
+        marker = encode_marker(Marker(nonce.encode()))
+        self._send_request(NodePart.REPLICAS, self._number - PACED, group, marker)
+        return True
+
+    def _placed(self, group: GroupId) -> set[NodeId]:
+        """The nodes that should have a replica of the group."""
+        shard_map = self._cluster.shard_map
+        info = None if shard_map is None else shard_map.groups.get(group)
+        return set() if info is None else {node for _, node in info.replicas}
+
+    def _is_led_elsewhere(self, driver: GroupDriver) -> bool:
+        """Whether another node compares the replicas, or will when it leads."""
+        leader = driver.leader_node
+        return not driver.leads and (leader is None or self._knows_windows(leader))
+
+    def _is_in_charge(self, driver: GroupDriver, nodes: Iterable[NodeId]) -> bool:
+        if driver.leads:
+            return True
+        # A replica here may be about to leave the group.
+        first = min((node for node in nodes if self._knows_windows(node)), default=None)
+        return self._node == first
+
+    def _knows_windows(self, node: NodeId) -> bool:
+        levels = self._levels.get(node)
+        return node == self._node or (levels is not None and levels.highest >= LEVEL_OF_WINDOWS)
+
+    def _boots(self, nodes: Iterable[NodeId]) -> dict[NodeId, bytes]:
+        up = self._connected
+        return {node: up.get(node, b"") for node in nodes}
+
+    # --- What arrives -------------------------------------------------------------------------------
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Takes the answer to a marker's proposal."""
+        window = self._window
+        if window is not None and origin.request == window.number - PACED and answer[0] != Code.OK:
+            window.is_refused = True
+
+    def add(self, group: GroupId, node: NodeId, number: int, digest: tuple[int, bytes, int]) -> None:
+        """Takes the hash of a replica: revision, digest and number of rows."""
+        window = self._window
+        if window is not None and (window.number, window.group) == (number, group) and node in window.missing:
+            window.missing.discard(node)
+            window.digests[node] = digest
+
+    def hashed(self, number: int, state: StateHash) -> None:
+        """The replica here has hashed a window."""
+        if self._window is not None and self._window.number == number:
+            self._window.following = state.following
+
+    # --- Results ------------------------------------------------------------------------------------
+
+    def _is_over(self, now_ms: int, window: Window) -> bool:
+        """Whether to wait no longer. Other nodes need about as long as this one, and one that has lost its
+        connection will not answer."""
+        if self._boots(window.missing) != {node: window.boots[node] for node in window.missing}:
+            return True
+        if self._node in window.missing:
+            driver = self._groups.get(window.group)
+            if driver is not None and driver.applying.next_hash() is not None:
+                window.heard_ms = now_ms
+        grace_ms = max(self._settings.hashes_timeout_ms, window.heard_ms - window.began_ms)
+        return now_ms >= window.heard_ms + grace_ms
+
+    def _settle(self, now_ms: int, window: Window) -> None:
+        known = self._compared.get(window.group)
+        if known is None:
+            return
+        difference = _difference(window.digests)
+        if difference is None and not window.missing and window.following is not None:
+            known.start = window.following
+            self._turn_ms = now_ms  # Other groups come first.
+            return
+        took_ms = 0 if window.missing else now_ms - known.began_ms
+        known.start = b""
+        known.due_ms = now_ms + max(self._settings.compare_interval_ms, REST * took_ms)
+        for node in window.missing:
+            known.boots.pop(node, None)  # The group is compared again.
+        if difference is None and known.difference is not None:
+            left = self._placed(window.group)
+            if window.missing & left & {*known.difference.nodes, *known.difference.others}:
+                return  # One of those that differed has not answered.
+        if difference is not None and difference != known.difference:
+            text = f"the replicas of group {window.group} differ: {self._describe(difference)}"
+            self._alarm(text)
+        known.difference = difference
+        self.ended += not window.missing
+
+    def _describe(self, difference: Difference) -> str:
+        """Which nodes differ, as in "n3 differs from n1 and n2"."""
+        nodes = self._names(difference.nodes)
+        if not difference.others:
+            return f"{_listed(nodes)} differ"
+        verb = "differs" if len(nodes) == 1 else "differ"
+        return f"{_listed(nodes)} {verb} from {_listed(self._names(difference.others))}"
+
+    def _names(self, nodes: Iterable[NodeId]) -> list[str]:
+        shard_map = self._cluster.shard_map
+        known = {} if shard_map is None else shard_map.nodes
+        return [known[node].name if node in known else f"node {node}" for node in nodes]
+
+
+def _difference(digests: Mapping[NodeId, tuple[int, bytes, int]]) -> Difference | None:
+    """Which replicas differ, given the hash of each."""
+    equal: dict[tuple[int, bytes, int], list[NodeId]] = {}
+    for node, digest in sorted(digests.items()):
+        equal.setdefault(digest, []).append(node)
+    if len(equal) < 2:
+        return None
+    most = max(equal.values(), key=len)
+    if 2 * len(most) <= len(digests):
+        return Difference(tuple(sorted(digests)), ())
+    return Difference(tuple(node for node in sorted(digests) if node not in most), tuple(most))
+
+
+def _listed(names: list[str]) -> str:
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))

@@ -1,0 +1,238 @@
+"""Compares the state of a cluster's replicas, for ``quorate status --hashes``.
+
+A node that is asked for hashes proposes a marker record to each group. Every replica hashes its state at that
+entry, and sends the hash to the node that the marker's nonce names. A marker that a group refused, or whose
+outcome is unknown, is proposed again; of a group's markers the one with the highest revision counts. A node
+works on one request at a time. Those that arrive meanwhile share the next one.
+
+The hashes with which leaders compare replicas by themselves travel in the same way, and go to
+``shards/engine/jobs/replica_comparisons.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, Protocol
+
+from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest, SendToPeer
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.system.known_cluster import KnownCluster
+
+_GROUP_BITS: Final = 32
+WAITING_MAX: Final = 16
+"""Requests for hashes that one connection may have waiting."""
+
+Answer = Callable[[int, int, list[dict[str, Any]], list[list[int]]], object]
+"""Takes the connection and the number of a client's request, the hashes, and which ones are missing."""
+
+
+class PacedHashes(Protocol):
+    """Takes the hashes that no client has asked for."""
+
+    def add(self, group: GroupId, node: NodeId, number: int, digest: tuple[int, bytes, int]) -> None:
+        """Takes that of a replica: revision, digest and number of rows."""
+
+    def hashed(self, number: int, state: StateHash) -> None:
+        """The replica here has made its own."""
+
+
+class HashRequest:
+    """The markers under way, and the client requests that their hashes answer."""
+
+    __slots__ = (
+        "began_ms", "clients", "has_news", "hashes", "heard_ms", "map_version", "missing", "number", "repeat",
+    )
+
+    def __init__(
+        self, number: int, clients: dict[int, list[int]], began_ms: int, missing: set[tuple[GroupId, NodeId]]
+    ) -> None:
+        self.number = number
+        self.clients = clients
+        """Request numbers, by connection."""
+        self.began_ms = self.heard_ms = began_ms
+        """``heard_ms``: when a hash last came, or this node last hashed."""
+        self.missing = missing
+        """(group, node) of each replica whose hash has not come."""
+        self.hashes: dict[GroupId, list[dict[str, Any]]] = {}
+        """The hashes of each group's replicas, all for the same marker."""
+        self.repeat: set[GroupId] = set()
+        """Groups that may not have logged the marker."""
+        self.has_news = False
+        """Whether a hash came since the last tick."""
+        self.map_version = 0
+        """The shard map by which ``missing`` was last corrected."""
+
+
+class StateHashes:
+    """Collects hashes for this node's clients, and sends those of its own replicas."""
+
+    __slots__ = (
+        "_answer", "_boot_id", "_cluster", "_comparisons", "_connected", "_groups", "_next", "_node",
+        "_request", "_send", "_send_request", "_settings", "_waiting",
+    )
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
+        up: Mapping[NodeId, bytes], send: SendToPeer, settings: EngineSettings, send_request: SendRequest,
+        comparisons: PacedHashes, answer: Answer,
+    ) -> None:
+        """``comparisons``: those that nobody has asked for. ``answer`` answers a client's request."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._boot_id: Final = boot_id
+        self._connected: Final = up
+        self._send: Final = send
+        self._settings: Final = settings
+        self._send_request: Final = send_request
+        self._comparisons: Final = comparisons
+        self._answer: Final = answer
+        self._request: HashRequest | None = None
+        self._waiting: dict[int, list[int]] = {}
+        """Client requests for the next markers, by connection."""
+        self._next = 0
+
+    def ask(self, now_ms: int, connection: int, request: int) -> None:
+        """Takes a client's request, which the engine answers once all hashes are there. Raises ProtocolError
+        if the client has too many waiting."""
+        waiting = self._waiting.setdefault(connection, [])
+        if len(waiting) >= WAITING_MAX:
+            raise ProtocolError(f"more than {WAITING_MAX} requests for hashes at once")
+        waiting.append(request)
+        if self._request is None:
+            self._begin(now_ms)
+
+    def _begin(self, now_ms: int) -> None:
+        """Proposes a marker to every group, for all client requests that wait."""
+        missing = self._placed()
+        self._next += 1
+        self._request = HashRequest(self._next, self._waiting, now_ms, missing)
+        self._waiting = {}
+        self._propose({group for group, _ in missing})
+
+    def _placed(self) -> set[tuple[GroupId, NodeId]]:
+        """(group, node) of each replica in the shard map."""
+        shard_map = self._cluster.shard_map
+        if shard_map is None:
+            return set()
+        return {(group, node) for group, info in shard_map.groups.items() for _, node in info.replicas}
+
+    def _propose(self, groups: set[GroupId]) -> None:
+        nonce = Nonce(self._node, self._boot_id, self._next)
+        marker = encode_marker(Marker(nonce.encode()))
+        for group in sorted(groups):
+            request = self._next << _GROUP_BITS | group
+            self._send_request(NodePart.STATE_HASHES, request, group, marker)
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Takes the answer to a marker's proposal. The request's number consists of that of the
+        :class:`HashRequest` and the group."""
+        current, request = self._request, origin.request
+        if current is not None and current.number == request >> _GROUP_BITS and answer[0] != Code.OK:
+            current.repeat.add(GroupId(request & (1 << _GROUP_BITS) - 1))
+
+    def peer_up(self, node: NodeId) -> None:
+        """Repeats the markers for a node that has connected. It could not send the hashes it made before."""
+        current = self._request
+        if current is not None:
+            current.repeat.update(group for group, at in current.missing if at == node)
+
+    def send(self, group: GroupId, state: StateHash) -> None:
+        """Sends the hash of a replica here to the node that asked for it."""
+        asked = decode_nonce(state.nonce)
+        if asked is None:
+            return
+        node = asked.node
+        report = [state.nonce, group, self._node, state.revision, state.digest, state.rows]
+        if node == self._node:
+            if asked.is_paced:
+                self._comparisons.hashed(asked.number, state)
+            self._add(asked, report)
+        elif node in self._connected:
+            self._send(node, Priority.LOG, section(SectionKind.HASH, pack(report)))
+
+    def on_section(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+        """Takes another node's hash. Raises ProtocolError."""
+        report = _decode_report(payload)
+        asked = None if report is None else decode_nonce(report[0])
+        if report is None or asked is None:
+            raise ProtocolError("a malformed HASH section")
+        self._add(asked, report)
+
+    def _add(self, asked: Nonce, report: list[Any]) -> None:
+        _, group, node, revision, digest, rows = report
+        current = self._request
+        if asked.boot_id != self._boot_id:
+            return
+        if asked.is_paced:
+            self._comparisons.add(group, node, asked.number, (revision, digest, rows))
+            return
+        if current is None or current.number != asked.number:
+            return
+        hashes = current.hashes.setdefault(group, [])
+        if hashes and hashes[0]["revision"] < revision:
+            # This is for a later marker of the same request: replicas that reported the earlier one follow.
+            current.missing.update((group, row["node"]) for row in hashes)
+            hashes.clear()
+        if (group, node) not in current.missing or (hashes and hashes[0]["revision"] > revision):
+            return
+        current.missing.discard((group, node))
+        current.has_news = True
+        hashes.append(
+            {"group": group, "node": node, "revision": revision, "hash": digest.hex(), "rows": rows}
+        )
+
+    def tick(self, now_ms: int) -> None:
+        """Answers the clients once all hashes are there or the time is over, and begins the next request if
+        any client waits. Until then, repeats markers where necessary."""
+        current = self._request
+        if current is None:
+            return
+        shard_map = self._cluster.shard_map
+        if shard_map is not None and shard_map.version != current.map_version:
+            current.map_version = shard_map.version  # Replicas may have left, and groups may be gone.
+            current.missing &= self._placed()
+        if current.has_news or self._is_hashing():
+            current.has_news = False
+            current.heard_ms = now_ms
+        # Other nodes need about as long for their replicas as this one. Large states take minutes.
+        grace_ms = max(self._settings.hashes_timeout_ms, current.heard_ms - current.began_ms)
+        if current.missing and now_ms < current.heard_ms + grace_ms:
+            repeat, current.repeat = current.repeat, set()
+            self._propose(repeat & {group for group, _ in current.missing})
+            return
+        self._request = None
+        rows = (row for hashes in current.hashes.values() for row in hashes)
+        hashes = sorted(rows, key=lambda row: (row["group"], row["node"]))
+        missing = [[group, node] for group, node in sorted(current.missing)]
+        for connection, requests in current.clients.items():
+            for request in requests:
+                self._answer(connection, request, hashes, missing)
+        if self._waiting:
+            self._begin(now_ms)
+
+    def _is_hashing(self) -> bool:
+        return any(driver.applying.is_hashing for driver in self._groups.values())
+
+
+def _decode_report(payload: bytes) -> list[Any] | None:
+    """The fields of a HASH section, or None if it is malformed."""
+    try:
+        report = unpack(payload)
+    except ValueError:
+        return None
+    if [type(item) for item in report] != [bytes, int, int, int, bytes, int]:
+        return None
+    _, group, node, revision, digest, rows = report
+    if len(digest) != DIGEST_BYTES:
+        return None
+    return report if all(0 <= number <= INT_MAX for number in (group, node, revision, rows)) else None

@@ -1,0 +1,99 @@
+"""Groups at rest: which groups of a node get ticks, and which need none.
+
+A group whose replicas all have the same log rests, see ``raftgroup/resting.py``. It gets no ticks and
+exchanges no heartbeats. Any message, request or deadline wakes it.
+
+Nodes watch one another instead, see ``presence.py``. A group may rest without the replicas on a lost node, if
+a quorum rests; it wakes when that node returns.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import deque
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+
+KEPT_MS: Final = 30_000
+"""A group at rest keeps its state in memory for this time after it was used."""
+RELEASED_A_TICK: Final = 1000
+"""Groups that one tick looks at, at most."""
+
+
+class Resting:
+    """Lets the groups of a node rest, and wakes them."""
+
+    __slots__ = ("_due", "_groups", "_present", "_tick_ms", "_used")
+
+    def __init__(self, groups: Groups, present: set[NodeId], tick_ms: int) -> None:
+        """``present``: this node and the peers that are there, as they come and go."""
+        self._groups: Final = groups
+        self._present: Final = present
+        self._tick_ms: Final = tick_ms
+        self._due: list[tuple[int, GroupId]] = []
+        """When groups at rest have a timer or lease that may expire."""
+        self._used: deque[tuple[int, GroupDriver]] = deque()
+        """Groups at rest whose state is still in memory, and since when they rest."""
+
+    def wake(self, now_ms: int, driver: GroupDriver) -> None:
+        """Gives a group ticks again."""
+        driver.wake(now_ms)
+        self._groups.awake[driver.group] = driver
+
+    def settle(self, now_ms: int) -> None:
+        """Lets those groups rest that may. Call it before the ticks, which make leaders send heartbeats."""
+        resting = [
+            driver for driver in self._groups.awake.values()
+            if driver.may_rest(self._present) and driver.is_idle(now_ms)
+        ]
+        for driver in resting:
+            del self._groups.awake[driver.group]
+            driver.rest(now_ms)
+            driver.note_time(now_ms)
+            self._wake_later(now_ms, driver)
+            if driver.applying.opened is not None:
+                self._used.append((now_ms, driver))
+
+    def release(self, now_ms: int) -> None:
+        """Removes the states of groups from memory that have rested for some time, or that have served nobody
+        yet. The store must have everything that is written."""
+        used = self._used
+        for _ in range(min(len(used), RELEASED_A_TICK)):
+            since_ms, driver = used.popleft()
+            if not driver.is_resting or driver.rests_since_ms != since_ms:
+                continue
+            if driver.applying.applied_bytes and now_ms < since_ms + KEPT_MS:
+                used.append((since_ms, driver))
+            else:
+                driver.applying.release()
+                if driver.applying.is_dirty:
+                    used.append((since_ms, driver))
+
+    def _wake_later(self, now_ms: int, driver: GroupDriver) -> None:
+        due_ms = driver.due_ms()
+        if due_ms is None:
+            return
+        # Timers that are due already may wait for their group's turn.
+        due_ms = max(due_ms, now_ms + self._tick_ms)
+        if driver.wakes_ms is None or due_ms < driver.wakes_ms:
+            driver.wakes_ms = due_ms
+            heapq.heappush(self._due, (due_ms, driver.group))
+
+    def take_due(self, now_ms: int) -> list[GroupDriver]:
+        """Returns the groups at rest that have a timer or lease to expire."""
+        found: list[GroupDriver] = []
+        while self._due and self._due[0][0] <= now_ms:
+            at_ms, group = heapq.heappop(self._due)
+            driver = self._groups.all.get(group)
+            if driver is None or driver.wakes_ms != at_ms:
+                continue
+            driver.wakes_ms = None
+            if driver.is_resting:
+                if driver.is_idle(now_ms):
+                    self._wake_later(now_ms, driver)
+                else:
+                    found.append(driver)
+        return found

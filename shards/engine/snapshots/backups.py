@@ -1,0 +1,228 @@
+"""Lets clients read the state of groups, for backups, at the nodes that lead them.
+
+A client names a group and a transfer, whose number it has drawn, and asks for one piece after another. With
+the first one the node opens a cursor on the group's applied state, which later writes do not change. The
+pieces make up a stream of rows, encoded as in snapshots between nodes. The first and the last row have empty
+keys:
+
+    first  ``version u16 | applied index u64 | revision u64 | log time u64`` and the slots with their epochs
+    last   ``number of other rows u64 | XXH3-128 of them``
+
+A piece may be asked for again, so a lost answer does no harm. A transfer ends with the group's leadership;
+the client then begins again. All transfers of a node share one limit of bytes a second.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+import xxhash
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import decode_slots, encode_slots
+from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import StateView, StoredStates
+
+TRANSFERS_MAX: Final = 16
+"""Transfers of a node at a time. As many finished ones stay known, for clients that missed the last piece."""
+PIECE_BYTES_MAX: Final = 48 << 10
+"""A piece has to fit into an answer that another node passes on."""
+UNKNOWN: Final = b""
+"""The answer for a piece of a transfer that the node does not know."""
+_LOOK_MS: Final = 5
+"""How often to look whether a new leader has applied what it inherited."""
+_HEAD: Final = struct.Struct(">HQQQ")
+_END: Final = struct.Struct(">Q16s")
+
+
+class StateHead(NamedTuple):
+    """What the first row of a transfer tells about the state."""
+
+    version: int
+    """That of the rows' meaning, see ``SNAPSHOT_VERSION``."""
+    applied: int
+    revision: int
+    log_time_ms: int
+    slots: dict[int, int]
+    """The slots that the group owns, frozen ones included, with their epochs."""
+
+
+def encode_state_head(head: StateHead) -> bytes:
+    """Encodes the value of the first row."""
+    return _HEAD.pack(*head[:4]) + encode_slots(head.slots)
+
+
+def decode_state_head(value: bytes) -> StateHead:
+    """The inverse of :func:`encode_state_head`. Raises ``struct.error``."""
+    version, applied, revision, log_time_ms = _HEAD.unpack_from(value)
+    return StateHead(version, applied, revision, log_time_ms, decode_slots(value[_HEAD.size :]))
+
+
+def encode_state_end(rows: int, encoded: bytes) -> bytes:
+    """Encodes the value of the last row, from the number of the others and their encoding."""
+    return _END.pack(rows, xxhash.xxh3_128_digest(encoded))
+
+
+def decode_state_end(value: bytes) -> tuple[int, bytes]:
+    """The number of rows and their hash, from the value of the last row. Raises ``struct.error``."""
+    rows, digest = _END.unpack(value)
+    return rows, digest
+
+
+class _Transfer:
+    """A group's state on its way to a client."""
+
+    __slots__ = ("_buffer", "_digest", "_rows", "_walk", "asked_ms", "number", "piece", "reply")
+
+    def __init__(self, head: StateHead, view: StateView, reply: Callable[[bytes], object]) -> None:
+        self.number = -1
+        """The number of the last piece."""
+        self.piece = b""
+        """The last piece, for a client that asks again."""
+        self.reply: Callable[[bytes], object] | None = reply
+        """Takes the next piece, if the client has asked for it."""
+        self.asked_ms = 0
+        self._walk: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
+        self._buffer: Final = bytearray(encode_row(b"", encode_state_head(head)))
+        self._digest: Final = xxhash.xxh3_128()
+        self._rows = 0
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether the last piece was made."""
+        return self._walk is None and not self._buffer
+
+    def advance(self, piece_bytes: int) -> tuple[int, int]:
+        """Answers with the next piece. Returns its size, and how many rows were read for it."""
+        rows_before, buffer = self._rows, self._buffer
+        while self._walk is not None and len(buffer) < piece_bytes:
+            found = next(self._walk, None)
+            if found is None:
+                self._walk = None  # Frees the cursor.
+                buffer += encode_row(b"", _END.pack(self._rows, self._digest.digest()))
+            else:
+                row = encode_row(*found)
+                self._digest.update(row)
+                self._rows += 1
+                buffer += row
+        self.piece = bytes(buffer[:piece_bytes])
+        del buffer[:piece_bytes]
+        self.number += 1
+        reply, self.reply = self.reply, None
+        if reply is not None:
+            reply(self.piece)
+        return len(self.piece), self._rows - rows_before
+
+
+class Backups:
+    """The transfers of one node."""
+
+    def __init__(self, groups: Groups, settings: EngineSettings, store: StoredStates) -> None:
+        self._groups: Final = groups
+        self._settings: Final = settings
+        self._store: Final = store
+        self._beginning: dict[tuple[GroupId, int], Callable[[bytes], object]] = {}
+        """Transfers that begin as soon as the applied state is written."""
+        self._transfers: dict[tuple[GroupId, int], _Transfer] = {}
+        self._asked: dict[tuple[GroupId, int], None] = {}
+        """Transfers whose next piece a client waits for, the first one first."""
+        self._pace: Final = Pace(settings.snapshot_bytes_a_second // 2)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no client waits for a piece."""
+        return not (self._beginning or self._asked)
+
+    @property
+    def _is_full(self) -> bool:
+        """Whether another transfer would be too many."""
+        under_way = sum(not transfer.is_finished for transfer in self._transfers.values())
+        return len(self._beginning) + under_way >= TRANSFERS_MAX
+
+    @property
+    def awaited(self) -> set[GroupId]:
+        """The groups whose applied state must be written for a transfer."""
+        return {group for group, _ in self._beginning}
+
+    def ask(
+        self, now_ms: int, driver: GroupDriver, transfer: int, number: int, reply: Callable[[bytes], object]
+    ) -> bool:
+        """Calls ``reply`` with a piece of the state of a group that this node leads, perhaps later. Piece 0
+        begins the transfer, unless it is under way. Returns False if there are too many transfers."""
+        if not number and self._is_full:
+            return False
+        key = driver.group, transfer
+        known = self._transfers.get(key)
+        if known is None and not number:
+            self._beginning[key] = reply
+            self._groups.touch(driver)
+        elif known is not None and number == known.number:
+            known.asked_ms = now_ms
+            reply(known.piece)
+        elif known is not None and number == known.number + 1:
+            known.asked_ms = now_ms
+            known.reply = reply
+            self._asked[key] = None
+        else:
+            reply(UNKNOWN)
+        return True
+
+    def closed(self, group: GroupId) -> None:
+        """The group has no replica here any more."""
+        for key in [key for key in (*self._beginning, *self._transfers) if key[0] == group]:
+            self._end(key)
+
+    def _end(self, key: tuple[GroupId, int]) -> None:
+        transfer = self._transfers.pop(key, None)
+        reply = self._beginning.pop(key, None) if transfer is None else transfer.reply
+        self._asked.pop(key, None)
+        if reply is not None:
+            reply(UNKNOWN)
+
+    def tick(self, now_ms: int) -> None:
+        """Gives up transfers whose client has gone silent, or that cannot begin here any more."""
+        silence_ms = self._settings.snapshot_silence_ms
+        for key, transfer in list(self._transfers.items()):
+            if transfer.reply is None and now_ms - transfer.asked_ms > silence_ms:
+                self._end(key)
+        for key in list(self._beginning):
+            if not self._groups.all[key[0]].leads:
+                self._end(key)
+
+    def wake_in_ms(self, now_ms: int) -> int:
+        """How long the next round can wait, if nothing arrives."""
+        if self._beginning:
+            return _LOOK_MS
+        return self._pace.wait_ms(now_ms) if self._asked else self._settings.snapshot_silence_ms
+
+    def round(self, now_ms: int) -> None:
+        """Begins transfers, and answers with at most one piece. The transfers take turns."""
+        for key in list(self._beginning):
+            self._begin(now_ms, key)
+        if self._asked and not self._pace.wait_ms(now_ms):
+            key = next(iter(self._asked))
+            del self._asked[key]
+            piece_bytes = min(self._settings.snapshot_part_bytes, PIECE_BYTES_MAX)
+            self._pace.took(now_ms, *self._transfers[key].advance(piece_bytes))
+
+    def _begin(self, now_ms: int, key: tuple[GroupId, int]) -> None:
+        driver = self._groups.all[key[0]]
+        if driver.applying.is_dirty or not driver.applied_inherited:
+            return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
+        applier = driver.applier
+        head = StateHead(
+            SNAPSHOT_VERSION, driver.applying.applied, applier.revision, applier.log_time_ms, applier.owned()
+        )
+        view = self._store.state_snapshot(driver.group, driver.epoch)
+        transfer = self._transfers[key] = _Transfer(head, view, self._beginning.pop(key))
+        transfer.asked_ms = now_ms
+        self._asked[key] = None
+        finished = [known for known, one in self._transfers.items() if one.is_finished]
+        for known in finished[:-TRANSFERS_MAX]:
+            self._end(known)

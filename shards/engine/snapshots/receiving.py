@@ -1,0 +1,356 @@
+"""Receives snapshots, at a follower that is too far behind.
+
+The parts arrive in order, and each round stores one. Their rows get a state epoch of their own, apart from
+the rows in use. Once all rows are there and their hash is right, one write installs the snapshot: it makes
+the new epoch the valid one, sets the membership, the applied index and the start of the log, and deletes the
+old rows. It also clears the log, unless the log contains the snapshot's last entry. A crash leaves either the
+old state or the new one.
+
+Sessions and stored answers are rows too, so they arrive with the rest. After the write the old replica is
+halted, and a new one is loaded from the store, as at a start. The sender gets its reply when the write is
+synced.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple
+
+import xxhash
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.raftgroup.membership import members_of
+from quorate.raftgroup.types import HardState, Index, LogReader, Membership, Message, ReplicaId, Term
+from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.snapshots.wire import (
+    SNAPSHOT_VERSION,
+    Part,
+    Reply,
+    Taken,
+    decode_end,
+    decode_head,
+    decode_rows,
+    encode_reply,
+)
+from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import SendToPeer
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, StoredReplica
+from quorate.shards.storage.store.store_writer import StoreWriter
+
+PENDING_PARTS_MAX: Final = 256
+PENDING_BYTES_MAX: Final = 8 << 20
+
+
+class IncomingSnapshot:
+    """One snapshot that is being received."""
+
+    def __init__(
+        self, group: GroupId, node: NodeId, message: Message, membership: Membership, epoch: int, now_ms: int
+    ) -> None:
+        """``message`` came with the head. ``epoch`` is a state epoch that this replica has never used."""
+        self.group: Final = group
+        self.node: Final = node
+        self.replica: Final[ReplicaId] = message.receiver
+        self.transfer: Final = message.context
+        self.sender_term: Final[Term] = message.term
+        self.index: Final[Index] = message.index
+        self.term: Final[Term] = message.log_term
+        self.membership: Final = membership
+        self.epoch: Final = epoch
+        self.heard_ms = now_ms
+        """When a part last arrived."""
+        self.is_complete = False
+        """Whether all rows are stored and their hash is right."""
+        self.expected = 1
+        """Number of the next part to store. The head was part 0."""
+        self._has_rows = False
+        self._pending: deque[bytes] = deque()
+        self._pending_bytes = 0
+        self._hash: Final = xxhash.xxh3_128()
+        self._rows = 0
+
+    def is_of(self, node: NodeId, message: Message) -> bool:
+        """Whether a part with this message belongs to this snapshot."""
+        return (
+            self.node == node and self.transfer == message.context
+            and self.index == message.index and self.term == message.log_term
+        )
+
+    @property
+    def has_parts(self) -> bool:
+        """Whether parts have arrived that are not stored yet."""
+        return bool(self._pending)
+
+    def add(self, number: int, part: bytes, now_ms: int) -> bool:
+        """Keeps a part for :meth:`store`. Returns False, and ignores the part, if it is not the next one."""
+        if number != self.expected + len(self._pending) or self.is_complete:
+            return False
+        if len(self._pending) >= PENDING_PARTS_MAX or self._pending_bytes > PENDING_BYTES_MAX:
+            raise ProtocolError(f"too many unacknowledged parts of a snapshot of group {self.group}")
+        self._pending.append(part)
+        self._pending_bytes += len(part)
+        self.heard_ms = now_ms
+        return True
+
+    def store(self, batch: Batch) -> int:
+        """Adds the rows of the next part to ``batch``. Returns the part's size. Raises :class:`ProtocolError`
+        if the part is malformed or the hash of all rows is wrong."""
+        part = self._pending.popleft()
+        self._pending_bytes -= len(part)
+        if not self._has_rows:
+            self._has_rows = True
+            batch.use_epoch(self.group, self.epoch)
+        if part[0] == Part.ROWS:
+            self._hash.update(part[1:])
+            for key, value in decode_rows(part):
+                batch.put_state(self.group, self.epoch, key, value)
+                self._rows += 1
+        elif part[0] == Part.END:
+            if decode_end(part) != (self._rows, self._hash.digest()):
+                raise ProtocolError(f"the snapshot of group {self.group} does not match its hash")
+            self.is_complete = True
+        else:
+            raise ProtocolError("a second head of a snapshot")
+        self.expected += 1
+        return len(part)
+
+    def delete(self, batch: Batch) -> None:
+        """Deletes the rows that were stored."""
+        if self._has_rows:
+            batch.drop_state(self.group, self.epoch)
+
+
+Reopen = Callable[[StoredReplica, GroupDriver], GroupDriver]
+"""Loads a replica from the store, in place of the former driver."""
+
+
+class _Installation(NamedTuple):
+    """A snapshot whose installing write was handed to the store."""
+
+    round_number: int
+    snapshot: IncomingSnapshot
+    stored: StoredReplica
+    former: GroupDriver
+
+
+class SnapshotReceiver:
+    """Every snapshot that this node receives."""
+
+    def __init__(
+        self, groups: Mapping[GroupId, GroupDriver], send: SendToPeer, note: Callable[[str], object],
+        settings: EngineSettings, log: Callable[[GroupId], LogReader], writer: StoreWriter, reopen: Reopen,
+    ) -> None:
+        """``log`` returns the stored log of a group."""
+        self._groups: Final = groups
+        self._send: Final = send
+        self._note: Final = note
+        self._settings: Final = settings
+        self._log: Final = log
+        self._writer: Final = writer
+        self._reopen: Final = reopen
+        self._receiving: dict[GroupId, IncomingSnapshot] = {}
+        self._abandoned: list[IncomingSnapshot] = []
+        """Snapshots whose rows are to be deleted."""
+        self._epochs: dict[GroupId, int] = {}
+        """The last state epoch that each replica has used."""
+        self._unwritten: dict[GroupId, _Installation] = {}
+        self._unsynced: list[_Installation] = []
+        self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
+        self.installed = 0
+        """Snapshots installed here since the start."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no snapshot is being received, and nothing is left to delete."""
+        return not (self._receiving or self._abandoned)
+
+    def of_voters(self) -> list[GroupId]:
+        """The groups whose replica here votes, and is being sent a snapshot."""
+        return sorted(group for group in self._receiving if self._groups[group].replica.is_voter)
+
+    @property
+    def _has_parts(self) -> bool:
+        """Whether parts wait to be stored."""
+        return any(one.has_parts for one in self._receiving.values())
+
+    def wake_in_ms(self, now_ms: int) -> int:
+        """How long the next round can wait, if nothing arrives."""
+        if self._abandoned or any(one.is_complete for one in self._receiving.values()):
+            return 0
+        return self._pace.wait_ms(now_ms) if self._has_parts else self._settings.snapshot_silence_ms
+
+    def describe(self, group: GroupId) -> list[dict[str, Any]]:
+        """The snapshot that a group is receiving, for the status."""
+        snapshot = self._receiving.get(group)
+        if snapshot is None:
+            return []
+        return [{"from": snapshot.node, "index": snapshot.index, "parts": snapshot.expected}]
+
+    def opened(self, stored: StoredReplica) -> None:
+        """A replica was created or loaded: notes which epochs it has used."""
+        self._epochs[stored.identity.group] = max(stored.epoch, stored.epoch_used)
+
+    def closed(self, group: GroupId) -> None:
+        """The group's replica is destroyed, together with all that it received."""
+        self._epochs.pop(group, None)
+        self._receiving.pop(group, None)
+        self._unwritten.pop(group, None)
+        self._abandoned = [one for one in self._abandoned if one.group != group]
+        self._unsynced = [one for one in self._unsynced if one.snapshot.group != group]
+
+    def clean(self, replicas: list[StoredReplica]) -> None:
+        """Deletes what a former process received and did not install. Called at the start."""
+        batch = self._writer.batch()
+        for stored in replicas:
+            for epoch in range(stored.epoch + 1, stored.epoch_used + 1):
+                batch.drop_state(stored.identity.group, epoch)
+        self._writer.write(batch, [])
+
+    def on_part(self, now_ms: int, node: NodeId, driver: GroupDriver, message: Message, part: bytes) -> None:
+        """A part arrived with ``message``, which the replica has accepted. Raises :class:`ProtocolError`."""
+        group, number = driver.group, message.hint
+        if message.term < driver.replica.term or driver.is_halted:
+            return
+        snapshot = self._receiving.get(group)
+        if snapshot is not None and snapshot.is_of(node, message):
+            if not snapshot.add(number, part, now_ms):
+                self._reply(message, node, group, Taken.GOING_ON, snapshot.expected)
+        elif message.index <= driver.replica.commit:
+            self._reply(message, node, group, Taken.INSTALLED)
+        elif number:
+            self._reply(message, node, group, Taken.UNKNOWN)
+        elif snapshot is None or snapshot.sender_term <= message.term:
+            self._begin(now_ms, node, driver, message, part)
+
+    def _begin(self, now_ms: int, node: NodeId, driver: GroupDriver, message: Message, part: bytes) -> None:
+        """Takes the head of a new snapshot, or replies why not."""
+        group = driver.group
+        self._abandon(group)
+        version, membership = decode_head(part)
+        if version != SNAPSHOT_VERSION:
+            text = (
+                f"it has version {version}, and the release that runs here reads version {SNAPSHOT_VERSION};"
+                " run one release on all nodes"
+            )
+            self._note(f"refused a snapshot of group {group}: {text}")
+            self._reply(message, node, group, Taken.REFUSED, text=text)
+        elif message.receiver not in members_of(membership):
+            text = f"replica {message.receiver} is no member of the group in this snapshot"
+            self._reply(message, node, group, Taken.REFUSED, text=text)
+        elif len(self._receiving) >= self._settings.snapshots_received_max:
+            self._reply(message, node, group, Taken.BUSY)
+        else:
+            self._epochs[group] += 1
+            self._receiving[group] = IncomingSnapshot(
+                group, node, message, membership, self._epochs[group], now_ms
+            )
+            self._reply(message, node, group, Taken.GOING_ON, 1)
+
+    def _reply(
+        self, message: Message, node: NodeId, group: GroupId, taken: int, number: int = 0, text: str = ""
+    ) -> None:
+        reply = Reply(group, message.receiver, message.context, taken, number, text)
+        self._send(node, Priority.LOG, encode_reply(reply))
+
+    def _report(self, snapshot: IncomingSnapshot, taken: int, number: int = 0, text: str = "") -> None:
+        reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, taken, number, text)
+        self._send(snapshot.node, Priority.LOG, encode_reply(reply))
+
+    def _abandon(self, group: GroupId) -> None:
+        snapshot = self._receiving.pop(group, None)
+        if snapshot is not None:
+            self._abandoned.append(snapshot)
+
+    def tick(self, now_ms: int) -> None:
+        """Gives up snapshots whose sender has gone silent."""
+        for group, snapshot in list(self._receiving.items()):
+            if now_ms - snapshot.heard_ms > 2 * self._settings.snapshot_silence_ms:
+                self._abandon(group)
+
+    def round(self, now_ms: int) -> None:
+        """Stores one part or installs one snapshot, and deletes the rows of abandoned ones."""
+        if self._receiving:
+            self._advance(now_ms)
+        if self._abandoned and not self._writer.is_stalled:
+            batch = self._writer.batch()
+            for snapshot in self._abandoned:
+                snapshot.delete(batch)
+            self._abandoned.clear()
+            self._writer.write(batch, [])
+        if self._unwritten and not self._writer.is_stalled:
+            self.take_over()
+
+    def _advance(self, now_ms: int) -> None:
+        """Stores one part, if it is due, or installs one snapshot; the groups take turns."""
+        is_due = not self._pace.wait_ms(now_ms)
+        for group, snapshot in list(self._receiving.items()):
+            if snapshot.index <= self._groups[group].replica.commit:
+                self._report(snapshot, Taken.INSTALLED)
+                self._abandon(group)
+            elif snapshot.has_parts and is_due:
+                self._receiving[group] = self._receiving.pop(group)
+                batch = self._writer.batch()
+                try:
+                    self._pace.took(now_ms, snapshot.store(batch))
+                except ProtocolError as error:
+                    self._report(snapshot, Taken.REFUSED, text=str(error))
+                    self._abandon(group)
+                    return
+                self._writer.write(batch, [])
+                self._report(snapshot, Taken.GOING_ON, snapshot.expected)
+                break
+            elif snapshot.is_complete:
+                self._install(snapshot)
+                break
+
+    def _install(self, snapshot: IncomingSnapshot) -> None:
+        """Hands the store one write that replaces the replica's state."""
+        group, index, term = snapshot.group, snapshot.index, snapshot.term
+        former = self._groups[group]
+        del self._receiving[group]
+        if former.leads:  # Then it has every committed entry, and its commit index is about to show that.
+            self._abandoned.append(snapshot)
+            return
+        replica = former.replica
+        log = self._log(group)
+        keep = log.first_index() - 1 <= index <= log.last_index() and log.term(index) == term
+        stored = StoredReplica(
+            ReplicaIdentity(group, replica.id), snapshot.membership,
+            HardState(replica.term, replica.vote, index), index, snapshot.epoch, snapshot.epoch,
+        )
+        batch = self._writer.batch()
+        for epoch in range(former.epoch, snapshot.epoch):  # Those of abandoned snapshots included.
+            batch.drop_state(group, epoch)
+        batch.switch(stored)
+        batch.cut_log(group, index, term, keep=keep)
+        former.halt()
+        round_number = self._writer.next_round
+        # The writer requests a sync only for a write that a group waits for.
+        self._writer.write(batch, [SyncWait(former, (), Term(0), Index(0))])
+        self._unwritten[group] = _Installation(round_number, snapshot, stored, former)
+
+    def take_over(self) -> None:
+        """Replaces replicas whose new state is in the store by now. Must come before any other use of
+        them."""
+        for group, installation in list(self._unwritten.items()) if self._unwritten else ():
+            if installation.round_number <= self._writer.written:
+                del self._unwritten[group]
+                self._reopen(installation.stored, installation.former)
+                self._unsynced.append(installation)
+
+    def synced(self) -> None:
+        """A sync is done: reports the installed snapshots that it made durable."""
+        if not self._unsynced:
+            return
+        waiting = [one for one in self._unsynced if one.round_number > self._writer.synced_round]
+        for installation in self._unsynced:
+            if installation.round_number <= self._writer.synced_round:
+                stored, snapshot = installation.stored, installation.snapshot
+                self._groups[snapshot.group].replica.synced(stored.hard_state.term, stored.applied)
+                self.installed += 1
+                self._report(snapshot, Taken.INSTALLED)
+        self._unsynced = waiting

@@ -1,0 +1,287 @@
+"""Sends snapshots, at a group's leader.
+
+When a follower needs entries that the leader has already cut from its log, the leader has the group's applied
+state written to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
+later. The state is sent in parts, in a lane of their own, and the parts of all transfers share one limit of
+bytes a second. A round sends one part at most, so snapshots get less of the processor the busier a node is.
+
+Only a bounded number of bytes is sent ahead of the receiver's acknowledgements. Unacknowledged parts stay in
+memory and are sent again over a new connection; the receiver recognizes them by number. A transfer that makes
+no progress is given up, which frees its cursor, and starts again later.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import xxhash
+
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
+from quorate.shards.engine.snapshots.pace import Pace
+from quorate.shards.engine.snapshots.wire import (
+    Part,
+    Reply,
+    Taken,
+    encode_end,
+    encode_head,
+    encode_rows,
+    encode_snapshot,
+)
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import StateView, StoredGroups
+from quorate.shards.replica.messages.outbox import Outbox
+
+_Key = tuple[GroupId, ReplicaId]
+_TRANSFER_MAX: Final = (1 << 64) - 1
+
+
+class OutgoingSnapshot:
+    """One snapshot on its way to a follower."""
+
+    def __init__(
+        self, group: GroupId, sender: ReplicaId, receiver: ReplicaId, at: tuple[NodeId, bytes], transfer: int,
+        entry: tuple[Term, Index], membership: Membership, view: StateView, now_ms: int,
+    ) -> None:
+        """``view`` and ``membership`` are the state after ``entry``. ``at`` is the receiver's node and its
+        boot id. ``transfer`` is a number that this node has never used before."""
+        self.group: Final = group
+        self.receiver: Final = receiver
+        self.node, self.boot_id = at
+        self.transfer: Final = transfer
+        self.index: Final = entry[1]
+        self.progress_ms = now_ms
+        """When the receiver last acknowledged a part."""
+        self.sent_bytes = 0
+        self._sender: Final = sender
+        self._term: Final = entry[0]
+        self._head: bytes | None = encode_head(membership)
+        self._walk: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
+        self._hash: Final = xxhash.xxh3_128()
+        self._rows = 0
+        self._next = 0
+        self._window: deque[tuple[int, bytes]] = deque()
+        """Parts that were sent and not acknowledged, with their numbers."""
+        self._window_bytes = 0
+
+    def may_send(self, window_bytes: int) -> bool:
+        """Whether there is another part, and fewer than ``window_bytes`` are unacknowledged."""
+        return self._walk is not None and self._window_bytes < window_bytes
+
+    def send(self, term: Term, part_bytes: int, out: Outbox) -> int:
+        """Sends the next part. Returns its size, which exceeds ``part_bytes`` by at most a row. ``term`` is
+        the leader's."""
+        part = self._make(part_bytes)
+        self._window.append((self._next, part))
+        self._window_bytes += len(part)
+        self.sent_bytes += len(part)
+        self._send(term, self._next, part, out)
+        self._next += 1
+        return len(part)
+
+    def send_again(self, term: Term, out: Outbox) -> None:
+        """Sends the unacknowledged parts over a new connection: the old one may have lost them."""
+        for number, part in self._window:
+            self._send(term, number, part, out)
+
+    def acknowledged(self, number: int, now_ms: int) -> None:
+        """The receiver has stored every part before ``number``."""
+        window = self._window
+        while window and window[0][0] < number:
+            self._window_bytes -= len(window.popleft()[1])
+            self.progress_ms = now_ms
+
+    def _send(self, term: Term, number: int, part: bytes, out: Outbox) -> None:
+        message = Message(
+            MessageKind.SNAPSHOT, self._sender, self.receiver, term, index=self.index, log_term=self._term,
+            context=self.transfer, hint=Index(number),
+        )
+        out.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
+
+    def _make(self, part_bytes: int) -> bytes:
+        if self._head is not None:
+            head, self._head = self._head, None
+            return head
+        body, rows = encode_rows(self._walk or (), part_bytes)
+        if not rows:
+            self._walk = None  # Frees the cursor.
+            return encode_end(self._rows, self._hash.digest())
+        self._hash.update(body)
+        self._rows += rows
+        return bytes((Part.ROWS,)) + body
+
+
+class SnapshotSender:
+    """Every snapshot that this node sends."""
+
+    def __init__(
+        self, groups: Groups, boot_id: bytes, up: Mapping[NodeId, bytes], out: Outbox,
+        settings: EngineSettings, store: StoredGroups,
+    ) -> None:
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._out: Final = out
+        self._settings: Final = settings
+        self._store: Final = store
+        self._last_transfer = int.from_bytes(boot_id[:8], "big")
+        """Numbers begin with the boot id: a receiver may still have parts from before this node's restart,
+        and must not continue them with parts of a new transfer."""
+        self._wanted: dict[_Key, NodeId] = {}
+        """Followers whose snapshot begins as soon as the applied state is written."""
+        self._sending: dict[_Key, OutgoingSnapshot] = {}
+        self._retry_ms: dict[_Key, int] = {}
+        """When to try again, for followers whose transfer failed."""
+        self._refused: dict[_Key, str] = {}
+        """Why followers refused a snapshot."""
+        self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
+        self.sent = 0
+        """Snapshots that followers have installed, since the start."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no snapshot is being sent, or soon will be."""
+        return not (self._wanted or self._sending)
+
+    @property
+    def awaited(self) -> set[GroupId]:
+        """The groups of which a snapshot will be taken as soon as their applied state is written."""
+        return {group for group, _ in self._wanted}
+
+    def sends_to(self, node: NodeId) -> bool:
+        """Whether the node is being sent a snapshot, or soon will be."""
+        return node in self._wanted.values() or any(one.node == node for one in self._sending.values())
+
+    def describe(self, group: GroupId) -> list[dict[str, Any]]:
+        """A group's outgoing and refused snapshots, for the status."""
+        found: list[dict[str, Any]] = [
+            {"to": one.node, "index": one.index, "bytes": one.sent_bytes}
+            for (of_group, _), one in self._sending.items() if of_group == group
+        ]
+        found.extend({"refused": why} for (of_group, _), why in self._refused.items() if of_group == group)
+        return found
+
+    def tick(self, now_ms: int) -> None:
+        """Finds followers that need a snapshot, and gives up transfers that make no progress. Voters come
+        first: their groups can lose fewer other replicas until they are back."""
+        found = [
+            (member in driver.replica.membership.learners, group, member)
+            for group, driver in self._groups.awake.items() for member in driver.replica.needing_snapshot
+        ]
+        for _, group, member in sorted(found):
+            self._want(now_ms, group, member, self._groups.all[group].leadership.nodes.get(member))
+        for key, sending in list(self._sending.items()):
+            if not self._groups.all[key[0]].replica.awaits_snapshot(key[1]):
+                del self._sending[key]  # The follower has caught up, or this node no longer leads the group.
+            elif now_ms - sending.progress_ms > self._settings.snapshot_silence_ms:
+                self._fail(now_ms, key, 0)
+
+    def _want(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
+        key = (group, member)
+        full = len(self._wanted) + len(self._sending) >= self._settings.snapshots_sent_max
+        if key in self._wanted or full or node is None or not self._connected.get(node):
+            return
+        if now_ms >= self._retry_ms.get(key, now_ms):
+            self._wanted[key] = node
+
+    def closed(self, group: GroupId) -> None:
+        """The group has no replica here any more."""
+        for known in (self._wanted, self._sending, self._retry_ms, self._refused):
+            for key in [key for key in known if key[0] == group]:
+                del known[key]
+
+    def peer_up(self, now_ms: int, node: NodeId, boot_id: bytes) -> None:
+        """Continues the transfers to a peer that is connected again. If the peer has restarted, it has
+        forgotten them, and they fail."""
+        for key, sending in list(self._sending.items()):
+            driver = self._groups.all[key[0]]
+            if sending.node == node and sending.boot_id != boot_id:
+                self._fail(now_ms, key, 0)
+            elif sending.node == node and driver.leads:
+                sending.send_again(driver.replica.term, self._out)
+
+    def wake_in_ms(self, now_ms: int) -> int:
+        """How long the next round can wait, if nothing arrives."""
+        if self._wanted:
+            return 0
+        if any(self._may_send(one) for one in self._sending.values()):
+            return self._pace.wait_ms(now_ms)
+        return self._settings.snapshot_silence_ms
+
+    def round(self, now_ms: int) -> None:
+        """Begins the snapshots that are wanted, and sends at most one part."""
+        if self._wanted:
+            self._begin(now_ms)
+        if self._sending:
+            self._send_part(now_ms)
+
+    def _begin(self, now_ms: int) -> None:
+        for key, node in list(self._wanted.items()):
+            group, member = key
+            driver = self._groups.all[group]
+            if driver.applying.is_dirty:
+                continue  # The store does not have the applied state yet.
+            del self._wanted[key]
+            boot_id = self._connected.get(node)
+            if boot_id is None or member not in driver.replica.needing_snapshot:
+                continue
+            index = driver.applying.applied
+            view = self._store.state_snapshot(group, driver.epoch)
+            term = self._store.log(group).term(index)
+            self._last_transfer = (self._last_transfer + 1) & _TRANSFER_MAX
+            self._sending[key] = OutgoingSnapshot(
+                group, driver.replica.id, member, (node, boot_id), self._last_transfer, (term, index),
+                driver.replica.membership, view, now_ms,
+            )
+            driver.replica.snapshot_sending(member, index)
+
+    def _send_part(self, now_ms: int) -> None:
+        """Sends one part, if it is due; the transfers take turns."""
+        settings, out = self._settings, self._out
+        for key, sending in list(self._sending.items()):
+            driver = self._groups.all[key[0]]
+            if not driver.leads:
+                del self._sending[key]
+            elif not self._pace.wait_ms(now_ms) and self._may_send(sending):
+                self._pace.took(now_ms, sending.send(driver.replica.term, settings.snapshot_part_bytes, out))
+                self._sending[key] = self._sending.pop(key)
+                break
+
+    def _may_send(self, sending: OutgoingSnapshot) -> bool:
+        """Whether the receiver is connected and has acknowledged enough."""
+        window_bytes = self._settings.snapshot_window_bytes
+        return self._connected.get(sending.node) is not None and sending.may_send(window_bytes)
+
+    def on_reply(self, now_ms: int, node: NodeId, reply: Reply) -> None:
+        """The receiver of a snapshot has answered."""
+        key = (reply.group, reply.replica)
+        sending = self._sending.get(key)
+        if sending is None or sending.transfer != reply.transfer or sending.node != node:
+            return
+        settings = self._settings
+        if reply.taken == Taken.GOING_ON:
+            sending.acknowledged(reply.number, now_ms)
+        elif reply.taken == Taken.INSTALLED:
+            del self._sending[key]
+            self._retry_ms.pop(key, None)
+            self._refused.pop(key, None)
+            self.sent += 1
+            driver = self._groups.all[reply.group]
+            driver.replica.snapshot_installed(reply.replica, sending.index)
+            self._groups.touch(driver)
+        elif reply.taken == Taken.REFUSED:
+            self._refused[key] = reply.text
+            self._out.note(
+                f"node {node} refused a snapshot of group {reply.group}: {reply.text}"
+            )
+            self._fail(now_ms, key, settings.snapshot_silence_ms)
+        else:
+            self._fail(now_ms, key, settings.snapshot_retry_ms)
+
+    def _fail(self, now_ms: int, key: _Key, wait_ms: int) -> None:
+        del self._sending[key]
+        self._retry_ms[key] = now_ms + wait_ms
+        self._groups.all[key[0]].replica.snapshot_failed(key[1])

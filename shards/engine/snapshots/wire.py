@@ -1,0 +1,184 @@
+"""Encodes and decodes snapshots, as they travel between nodes.
+
+A snapshot is sent in parts, numbered from 0: a head, parts with rows, and an end with the hash of all rows.
+Each part is a SNAPSHOT section. It begins with a Raft message of kind SNAPSHOT, whose ``index`` and
+``log_term`` are those of the snapshot's last entry, ``context`` is the transfer's number, and ``hint`` the
+part's. The part follows:
+
+    head   ``0 u8 | version u16 | membership``
+    rows   ``1 u8 | rows``, each ``key length u32 | value length u32 | key | value``, in key order
+    end    ``2 u8 | rows u64 | XXH3-128 of the rows of all parts``
+
+The receiver replies with SNAPSHOT_REPLY sections. All integers are big-endian.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
+from quorate.raftgroup.types import Membership, Message, MessageKind, ReplicaId
+from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, decode_raft, encode_raft, section
+
+SNAPSHOT_VERSION: Final = 2
+"""Version of the rows' meaning. Raise it when an older node could not use them."""
+
+
+class Part:
+    """Kinds of parts. Never renumber."""
+
+    HEAD: Final = 0
+    ROWS: Final = 1
+    END: Final = 2
+
+
+class Taken:
+    """Kinds of replies. Never renumber."""
+
+    GOING_ON: Final = 0
+    """``number`` is the next expected part; all parts before it are stored."""
+    INSTALLED: Final = 1
+    """The receiver has this state, or a later one, durably."""
+    REFUSED: Final = 2
+    """The receiver cannot use this snapshot; ``text`` says why."""
+    BUSY: Final = 3
+    """The receiver has too many transfers; try again later."""
+    UNKNOWN: Final = 4
+    """The receiver does not know this transfer; start a new one."""
+
+
+class Reply(NamedTuple):
+    """A receiver's reply."""
+
+    group: GroupId
+    replica: ReplicaId
+    """The receiving replica."""
+    transfer: int
+    taken: int
+    number: int
+    text: str = ""
+
+
+class Head(NamedTuple):
+    """The first part."""
+
+    version: int
+    membership: Membership
+
+
+class End(NamedTuple):
+    """The last part."""
+
+    rows: int
+    digest: bytes
+
+
+_HEAD: Final = struct.Struct(">BH")
+_ROW: Final = struct.Struct(">II")
+_END: Final = struct.Struct(">BQ16s")
+_REPLY: Final = struct.Struct(">IQQBQ")
+ROW_OVERHEAD_BYTES: Final = _ROW.size
+
+
+def encode_head(membership: Membership, version: int = SNAPSHOT_VERSION) -> bytes:
+    """Encodes the first part."""
+    return _HEAD.pack(Part.HEAD, version) + encode_membership(membership)
+
+
+def encode_row(key: bytes, value: bytes) -> bytes:
+    """Encodes a row, for a part of rows."""
+    return _ROW.pack(len(key), len(value)) + key + value
+
+
+def encode_rows(rows: Iterable[tuple[bytes, bytes]], size: int) -> tuple[bytes, int]:
+    """Takes rows until they have ``size`` bytes. Returns them encoded, and their number."""
+    pieces: list[bytes] = []
+    sizes = _ROW.pack
+    for key, value in rows:
+        pieces.append(sizes(len(key), len(value)))
+        pieces.append(key)
+        pieces.append(value)
+        size -= 8 + len(key) + len(value)
+        if size <= 0:
+            break
+    return b"".join(pieces), len(pieces) // 3
+
+
+def encode_end(rows: int, digest: bytes) -> bytes:
+    """Encodes the last part."""
+    return _END.pack(Part.END, rows, digest)
+
+
+def decode_head(part: bytes) -> Head:
+    """The inverse of :func:`encode_head`. If the version is unknown, only its number is read. Raises
+    :class:`ProtocolError`."""
+    try:
+        _, version = _HEAD.unpack_from(part)
+        if version != SNAPSHOT_VERSION:
+            return Head(version, Membership(()))
+        return Head(version, decode_membership(part[_HEAD.size :]))
+    except (struct.error, BadMembership) as error:
+        raise ProtocolError(f"malformed head of a snapshot: {error}") from None
+
+
+def decode_rows(part: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of a part of rows. Raises :class:`ProtocolError`."""
+    at, end = 1, len(part)
+    while at < end:
+        if at + 8 > end:
+            raise ProtocolError("a snapshot's row is cut off")
+        middle = at + 8 + _size(part, at)
+        stop = middle + _size(part, at + 4)
+        at += 8
+        if stop > end:
+            raise ProtocolError("a snapshot's row runs beyond its part")
+        yield part[at:middle], part[middle:stop]
+        at = stop
+
+
+def _size(part: bytes, at: int) -> int:
+    return part[at] << 24 | part[at + 1] << 16 | part[at + 2] << 8 | part[at + 3]
+
+
+def decode_end(part: bytes) -> End:
+    """The inverse of :func:`encode_end`. Raises :class:`ProtocolError`."""
+    try:
+        _, rows, digest = _END.unpack(part)
+    except struct.error:
+        raise ProtocolError(f"a snapshot's end of {len(part)} bytes") from None
+    return End(rows, digest)
+
+
+def encode_snapshot(group: GroupId, message: Message, part: bytes) -> bytes:
+    """The SNAPSHOT section for a part."""
+    return section(SectionKind.SNAPSHOT, encode_raft(group, message)[-RAFT_BYTES:] + part)
+
+
+def decode_snapshot(payload: bytes) -> tuple[GroupId, Message, bytes]:
+    """Group, message and part of a SNAPSHOT section. Raises :class:`ProtocolError`."""
+    group, message = decode_raft(payload[:RAFT_BYTES])
+    part = payload[RAFT_BYTES:]
+    if message.kind != MessageKind.SNAPSHOT or not part or part[0] > Part.END:
+        raise ProtocolError("malformed part of a snapshot")
+    return group, message, part
+
+
+def encode_reply(reply: Reply) -> bytes:
+    """The SNAPSHOT_REPLY section for a reply."""
+    *numbers, text = reply
+    return section(SectionKind.SNAPSHOT_REPLY, _REPLY.pack(*numbers) + text.encode())
+
+
+def decode_reply(payload: bytes) -> Reply:
+    """The reply in a SNAPSHOT_REPLY section. Raises :class:`ProtocolError` or ``UnicodeDecodeError``."""
+    try:
+        group, replica, transfer, taken, number = _REPLY.unpack_from(payload)
+    except struct.error:
+        raise ProtocolError("a reply to a snapshot is cut off") from None
+    return Reply(
+        GroupId(group), ReplicaId(replica), transfer, taken, number, payload[_REPLY.size :].decode()
+    )

@@ -1,0 +1,497 @@
+"""Streams the events of one replica to the clients that watch its partitions.
+
+A stream is *covered* by its group's watermark once it has had all events applied here. From then on each
+round's events are encoded once, and sent to all covered streams that want them. Any other stream has a
+cursor, and reads the replicated history from there, a bounded slice a round, until it has caught up. Nothing
+is buffered for slow clients.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.history import EVENT_ID, Event, History, read_event, value_of
+from quorate.primitives.host.layout import TARGET
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
+    WatchFlag,
+    WatchRequest,
+    Watermark,
+    encode_event,
+    encode_events,
+    encode_part,
+    encode_watermarks,
+)
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.messages.outbox import Outbox
+
+PIECE_BYTES: Final = 64 * 1024
+"""Size of one part of EVENTS. A single larger event still fits."""
+SLICE_BYTES: Final = 48 * 1024
+SLICE_EVENTS: Final = 1000
+"""Limits for what one round reads from the history for one stream."""
+ROUND_BYTES: Final = 512 * 1024
+ROUND_EVENTS: Final = 4000
+"""Approximate limits for what one round reads for all streams of a group."""
+CONNECTION_BYTES: Final = 8 << 20
+"""When a round has this many new events for a connection, its further streams continue from the history.
+Each watch gets a copy of an event, so credit alone would not bound a connection with many watches."""
+MARKS_A_FRAME_MAX: Final = 1000
+"""Keeps the frame's envelope within its limit, whatever ids the client chose."""
+CONNECTIONS_A_MS: Final = 10
+"""Watermarks for connections without other messages are delayed by a millisecond for each so many
+connections."""
+
+_LAST_NUMBER: Final = 0xFFFF
+
+
+class ServedWatch:
+    """One client's watch."""
+
+    __slots__ = ("connection", "covered", "credit", "cursor", "request", "watched")
+
+    def __init__(
+        self, connection: int, request: WatchRequest, watched: WatchedPartition, cursor: bytes
+    ) -> None:
+        self.connection: Final = connection
+        self.request: Final = request
+        self.watched: Final = watched
+        self.credit = request.credit
+        self.cursor = cursor
+        """Unless covered: the id of the last event that was sent or skipped."""
+        self.covered = False
+
+    @property
+    def variant(self) -> tuple[bytes, int]:
+        """The filter and flags. Streams of one partition with equal variants get the same bytes."""
+        return self.request.filter, self.request.flags
+
+
+class Piece:
+    """Some encoded events, and the frames that contain them for each watch id. Many clients share one frame.
+    """
+
+    __slots__ = ("_frames", "events")
+
+    def __init__(self, events: bytes) -> None:
+        self.events: Final = events
+        self._frames: dict[int, bytes] = {}
+
+    def frame(self, watch: int) -> bytes:
+        """A whole EVENTS frame."""
+        frame = self._frames.get(watch)
+        if frame is None:
+            frame = self._frames[watch] = encode_events(encode_part(watch, self.events))
+        return frame
+
+
+class WatchedPartition:
+    """A partition, and the streams that watch it."""
+
+    __slots__ = ("asked", "broad", "exact", "key", "streams", "target")
+
+    def __init__(self, key: tuple[SlotId, PrimitiveId, int], target: bytes) -> None:
+        self.key: Final = key
+        self.target: Final = target
+        self.streams: dict[ServedWatch, None] = {}
+        self.exact: dict[tuple[bytes, int], dict[ServedWatch, None]] = {}
+        """The covered streams that watch a single key, by variant."""
+        self.broad: dict[tuple[bytes, int], dict[ServedWatch, None]] = {}
+        """The other covered streams, by variant."""
+        self.asked = False
+        """Whether the group's leader was asked if the partition, which is not open here, exists."""
+
+    def covered_alike(self, stream: ServedWatch) -> dict[tuple[bytes, int], dict[ServedWatch, None]]:
+        """The covered streams of this stream's kind: ``exact`` or ``broad``."""
+        filter, flags = stream.variant
+        return self.exact if filter and not flags & WatchFlag.PREFIX else self.broad
+
+    def concerned(self, events: list[Event]) -> list[tuple[tuple[bytes, int], dict[ServedWatch, None]]]:
+        """Returns the covered streams that may want these events, by variant."""
+        found = list(self.broad.items())
+        if not self.exact:
+            return found
+        keys = dict.fromkeys(event.key for event in events)
+        if b"" in keys:
+            return found + list(self.exact.items())
+        for variant in ((key, flags) for key in keys for flags in (0, WatchFlag.PREVIOUS)):
+            if variant in self.exact:
+                found.append((variant, self.exact[variant]))
+        return found
+
+
+class WireEvents:
+    """Encodes an event when it is first needed, with and without the value that it replaced."""
+
+    __slots__ = ("_event", "_history", "_plain", "_with_previous")
+
+    def __init__(self, event: Event, history: History) -> None:
+        self._event: Final = event
+        self._history: Final = history
+        self._plain: bytes | None = None
+        self._with_previous: bytes | None = None
+
+    def lacks(self, flags: int) -> bool:
+        """Whether streams with these flags want a replaced value that the history no longer has."""
+        previous = self._event.previous if flags & WatchFlag.PREVIOUS else b""
+        return bool(previous) and self._history.table.get(previous) is None
+
+    def encoded(self, flags: int) -> bytes:
+        """The event's bytes for a stream with these flags."""
+        event = self._event
+        if flags & WatchFlag.PREVIOUS and event.previous:
+            if self._with_previous is None:
+                row = self._history.table.get(event.previous)
+                self._with_previous = _encode(event, None if row is None else value_of(row))
+            return self._with_previous
+        if self._plain is None:
+            self._plain = _encode(event, None)
+        return self._plain
+
+
+def _encode(event: Event, previous: bytes | None) -> bytes:
+    revision, number = EVENT_ID.unpack(event.event_id)
+    return encode_event(revision, number, event.kind, event.key, event.value, previous)
+
+
+def wants(filter: bytes, flags: int, key: bytes) -> bool:
+    """Whether a stream with this filter wants an event for ``key``. It gets all events without a key."""
+    if not filter or not key:
+        return True
+    return key.startswith(filter) if flags & WatchFlag.PREFIX else key == filter
+
+
+def behind(revision: int) -> bytes:
+    """The cursor behind all events of ``revision``."""
+    return EVENT_ID.pack(revision, _LAST_NUMBER)
+
+
+class GroupWatches:
+    """All watch streams of one replica."""
+
+    def __init__(self, driver: GroupDriver) -> None:
+        self.driver = driver
+        self.streams = 0
+        self.watched: Final[dict[bytes, WatchedPartition]] = {}
+        self._applier = driver.applier
+        self._version = driver.applier.ownership_version
+        self._frozen: tuple[int, ...] = tuple(driver.applier.frozen)
+        """The moves whose slots the group serves no more."""
+        self._revision = driver.applier.revision
+        """Covered streams have had all events up to this revision."""
+        self._last_watermark = self._revision
+        """The last watermark sent to every connection with covered streams."""
+        self._next_watermark_ms = 0
+        self._lagging: dict[ServedWatch, None] = {}
+        self._unconfirmed: dict[ServedWatch, None] = {}
+        """Streams of partitions that are not open here, and may have been deleted behind the streams'
+        cursors. They are not covered until the partition opens, and end if the leader says that it is
+        deleted."""
+        self._connections: dict[int, int] = {}
+        """The number of covered streams of each connection."""
+        self._pushed: dict[int, None] = {}
+        """Connections that this round sends events to."""
+        self._watermarks: dict[int, list[Watermark]] = {}
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether any stream must read the history."""
+        return bool(self._lagging)
+
+    # --- Adding and removing streams ------------------------------------------------------------------------
+
+    def add(self, connection: int, request: WatchRequest) -> ServedWatch:
+        """Adds a stream, which first reads the history."""
+        primitive = PrimitiveId(SlotId(request.primitive_slot), Revision(request.primitive_revision))
+        key = SlotId(request.slot), primitive, request.partition
+        target = TARGET.pack(request.slot, *primitive, request.partition)
+        watched = self.watched.get(target)
+        if watched is None:
+            watched = self.watched[target] = WatchedPartition(key, target)
+            self._applier.watched.add(target)
+        cursor = EVENT_ID.pack(*request.start(self._applier.revision))
+        stream = ServedWatch(connection, request, watched, cursor)
+        watched.streams[stream] = None
+        self._lagging[stream] = None
+        self.streams += 1
+        return stream
+
+    def remove(self, stream: ServedWatch) -> None:
+        """Removes a stream."""
+        if stream.covered:
+            self._uncover(stream)
+        self._lagging.pop(stream, None)
+        self._unconfirmed.pop(stream, None)
+        watched = stream.watched
+        del watched.streams[stream]
+        self.streams -= 1
+        if not watched.streams:
+            del self.watched[watched.target]
+            self._applier.watched.discard(watched.target)
+
+    def allow(self, stream: ServedWatch, credit: int) -> None:
+        """Allows a stream to send more bytes."""
+        stream.credit += credit
+
+    def unknown(self) -> list[WatchedPartition]:
+        """Watched partitions that are not open here."""
+        knows = self._applier.knows
+        return [watched for watched in self.watched.values() if not knows(*watched.key)]
+
+    def moved(self, driver: GroupDriver) -> None:
+        """Continues with another state of the replica, from a snapshot. Each stream resumes at its position,
+        if the history still has it."""
+        self._applier.watched.clear()
+        for watched in self.watched.values():
+            for stream in watched.streams:
+                if stream.covered:
+                    self._fall_behind(stream, self._revision)
+        self.driver, self._applier = driver, driver.applier
+        self._applier.watched.update(self.watched)
+        self._revision = driver.applier.revision
+        self._version = -1
+        self._lagging.update(self._unconfirmed)
+        self._unconfirmed.clear()
+
+    # --- The round ------------------------------------------------------------------------------------------
+
+    def round(self, now_ms: int, out: Outbox) -> list[tuple[ServedWatch, int, str]]:
+        """Sends new events. Returns the streams that must end, each with a code and a text. End them before
+        :meth:`send_watermarks`: once a slot has left, the group's revisions say nothing about its events."""
+        ended: list[tuple[ServedWatch, int, str]] = []
+        if self.driver.applier is not self._applier:
+            self.moved(self.driver)
+        events = self.driver.applying.take_events()
+        if events:
+            self._push(events, out, ended)
+        frozen = tuple(self._applier.frozen)
+        if self._applier.ownership_version != self._version or frozen != self._frozen:
+            self._frozen = frozen
+            self._check_owner(ended)
+        self._revision = self._applier.revision
+        if self._unconfirmed:
+            self._resume_opened()
+        if self._lagging:
+            self._read(out, ended)
+        return ended
+
+    def has_more(self) -> bool:
+        """Whether another round could send something now."""
+        return any(self._may_send(stream) for stream in self._lagging)
+
+    def _may_send(self, stream: ServedWatch) -> bool:
+        return stream.credit > 0 and EVENT_ID.unpack(stream.cursor)[0] <= self._revision
+
+    def _check_owner(self, ended: list[tuple[ServedWatch, int, str]]) -> None:
+        self._version = self._applier.ownership_version
+        for watched in self.watched.values():
+            for stream in watched.streams:
+                request = stream.request
+                if not self._applier.owns(request.slot, request.epoch):
+                    self._lagging.pop(stream, None)
+                    ended.append((stream, Code.WRONG_SLOT, "the slot moved"))
+
+    def _push(
+        self, events: list[tuple[bytes, bytes, bytes]], out: Outbox, ended: list[tuple[ServedWatch, int, str]]
+    ) -> None:
+        """Sends newly applied events to the covered streams that want them."""
+        by_target: dict[bytes, list[Event]] = {}
+        for target, mark, row in events:
+            by_target.setdefault(target, []).append(read_event(mark, row))
+        for target, found in by_target.items():
+            watched = self.watched.get(target)
+            if watched is None:
+                continue
+            concerned = watched.concerned(found)
+            if concerned:
+                history = self._applier.left_of(*watched.key)
+                wires = [(event.key, WireEvents(event, history)) for event in found]
+                for (filter, flags), streams in concerned:
+                    wanted = [wire for key, wire in wires if wants(filter, flags, key)]
+                    if flags & WatchFlag.PREVIOUS and any(wire.lacks(flags) for wire in wanted):
+                        # The history lost the value in this very round. Reading the history will end the
+                        # stream with COMPACTED, unless the events themselves are kept.
+                        for stream in list(streams):
+                            self._fall_behind(stream, self._revision)
+                    elif wanted:
+                        self._send_events(list(streams), [wire.encoded(flags) for wire in wanted], out)
+            if found[-1].kind == EventKind.DELETED:
+                # Streams that lag end as well: there is no history left to read.
+                for stream in watched.streams:
+                    self._lagging.pop(stream, None)
+                    self._unconfirmed.pop(stream, None)
+                    ended.append((stream, Code.UNKNOWN_PRIMITIVE, "the primitive was deleted"))
+
+    def _send_events(self, streams: Iterable[ServedWatch], parts: list[bytes], out: Outbox) -> None:
+        size = sum(map(len, parts))
+        pieces = [Piece(events) for events in _pieces(parts)]
+        pushed, event_bytes = self._pushed, out.event_bytes
+        for stream in streams:
+            watch, connection = stream.request.watch, stream.connection
+            sent = event_bytes.get(connection, 0)
+            if stream.credit < size or sent >= CONNECTION_BYTES:  # It continues from the history.
+                self._fall_behind(stream, self._revision)
+                continue
+            stream.credit -= size
+            event_bytes[connection] = sent + size
+            for piece in pieces:
+                out.client(connection, piece.frame(watch))
+            pushed[connection] = None
+
+    # --- Streams that are not covered -----------------------------------------------------------------------
+
+    def _cover(self, stream: ServedWatch) -> None:
+        stream.covered = True
+        del self._lagging[stream]
+        stream.watched.covered_alike(stream).setdefault(stream.variant, {})[stream] = None
+        connection = stream.connection
+        self._connections[connection] = self._connections.get(connection, 0) + 1
+        self._add_watermark(stream, self._revision, covered=True)
+
+    def _uncover(self, stream: ServedWatch) -> None:
+        stream.covered = False
+        covered_alike = stream.watched.covered_alike(stream)
+        same = covered_alike[stream.variant]
+        del same[stream]
+        if not same:
+            del covered_alike[stream.variant]
+        connection = stream.connection
+        self._connections[connection] -= 1
+        if not self._connections[connection]:
+            del self._connections[connection]
+
+    def _fall_behind(self, stream: ServedWatch, revision: int) -> None:
+        """Marks a covered stream as lagging. It has had all events up to ``revision``."""
+        self._uncover(stream)
+        stream.cursor = behind(revision)
+        self._lagging[stream] = None
+        self._add_watermark(stream, revision, covered=False)
+
+    def _add_watermark(self, stream: ServedWatch, revision: int, *, covered: bool) -> None:
+        mark = Watermark(self.driver.group, revision, stream.request.watch, covered)
+        self._watermarks.setdefault(stream.connection, []).append(mark)
+
+    def _resume_opened(self) -> None:
+        """Resumes the streams whose partitions have opened."""
+        knows = self._applier.knows
+        for stream in [stream for stream in self._unconfirmed if knows(*stream.watched.key)]:
+            del self._unconfirmed[stream]
+            self._lagging[stream] = None
+
+    def _may_be_gone(self, stream: ServedWatch) -> bool:
+        """Whether the partition, which is not open here, may have been deleted behind the stream's cursor."""
+        revision, _ = EVENT_ID.unpack(stream.cursor)
+        return self._applier.deleted_behind(stream.watched.key[0], revision)
+
+    def _read(self, out: Outbox, ended: list[tuple[ServedWatch, int, str]]) -> None:
+        """Reads the history for lagging streams, in turns, within the limits of one round."""
+        bytes_left, events_left = ROUND_BYTES, ROUND_EVENTS
+        for stream in list(self._lagging):
+            if bytes_left <= 0 or events_left <= 0:
+                return
+            if not self._may_send(stream):
+                continue
+            history = self._applier.history(*stream.watched.key)
+            if history is None:
+                events_left -= 1
+                if self._may_be_gone(stream):
+                    del self._lagging[stream]
+                    self._unconfirmed[stream] = None
+                else:
+                    self._cover(stream)
+                continue
+            if stream.cursor < history.floor:
+                text = (
+                    f"the history no longer has this position: it begins behind revision "
+                    f"{history.floor_revision}. List the present entries, or watch without a position"
+                )
+                ended.append((stream, Code.COMPACTED, text))
+                continue
+            sent, passed, deleted = self._slice(stream, history, out)
+            bytes_left -= sent
+            events_left -= passed + 1
+            if deleted:
+                ended.append((stream, Code.UNKNOWN_PRIMITIVE, "the primitive was deleted"))
+            elif not stream.covered:  # Its next turn comes behind the others'.
+                del self._lagging[stream]
+                self._lagging[stream] = None
+
+    def _slice(self, stream: ServedWatch, history: History, out: Outbox) -> tuple[int, int, bool]:
+        """Sends one slice of the history. Returns the bytes sent, the events read, and whether the last one
+        deleted the primitive."""
+        filter, flags = stream.variant
+        parts: list[bytes] = []
+        size = passed = 0
+        is_done, is_deleted = True, False
+        for event in history.after(stream.cursor):
+            if passed >= SLICE_EVENTS or size >= stream.credit:
+                is_done = False
+                break
+            if wants(filter, flags, event.key):
+                wire = WireEvents(event, history).encoded(flags)
+                if parts and size + len(wire) > SLICE_BYTES:
+                    is_done = False
+                    break
+                parts.append(wire)
+                size += len(wire)
+            passed += 1
+            stream.cursor = event.event_id
+            is_deleted = event.kind == EventKind.DELETED
+        if parts:
+            stream.credit -= size
+            out.client(stream.connection, encode_events(encode_part(stream.request.watch, b"".join(parts))))
+            self._pushed[stream.connection] = None
+        if is_done and not is_deleted:
+            self._cover(stream)
+        return size, passed, is_deleted
+
+    # --- Watermarks -----------------------------------------------------------------------------------------
+
+    def send_watermarks(self, now_ms: int, out: Outbox) -> None:
+        """Sends the group's watermark, up to which covered streams are complete. Connections that get a
+        message in this round anyway get it now. The others need a packet each, so the interval grows with
+        their number."""
+        for connection, marks in self._watermarks.items():
+            for at in range(0, len(marks), MARKS_A_FRAME_MAX):
+                out.client(connection, encode_watermarks(marks[at : at + MARKS_A_FRAME_MAX]))
+        self._watermarks.clear()
+        revision, connections = self._revision, self._connections
+        if revision == self._last_watermark or not connections:
+            self._pushed.clear()
+            self._last_watermark = revision
+            return
+        frame = encode_watermarks([Watermark(self.driver.group, revision)])
+        if now_ms >= self._next_watermark_ms:
+            self._next_watermark_ms = now_ms + len(connections) // CONNECTIONS_A_MS
+            self._last_watermark = revision
+            for connection in connections:
+                out.client(connection, frame)
+        else:
+            for connection in {**self._pushed, **dict.fromkeys(out.answering())}:
+                if connection in connections:
+                    out.client(connection, frame)
+        self._pushed.clear()
+
+
+def _pieces(parts: list[bytes]) -> list[bytes]:
+    """Joins encoded events into as few strings as ``PIECE_BYTES`` allows."""
+    pieces: list[bytes] = []
+    begun: list[bytes] = []
+    size = 0
+    for part in parts:
+        if begun and size + len(part) > PIECE_BYTES:
+            pieces.append(b"".join(begun))
+            begun, size = [], 0
+        begun.append(part)
+        size += len(part)
+    pieces.append(b"".join(begun))
+    return pieces
+
+
+def ended_frame(watch: int, code: int, text: str) -> bytes:
+    """A whole WATCH_ENDED frame."""
+    return encode_control(FrameKind.WATCH_ENDED, [watch, code, text])

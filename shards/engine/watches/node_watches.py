@@ -1,0 +1,282 @@
+"""Serves the watches of this node's clients, over all groups: accepts them, and decides when one ends.
+
+Watches are not replicated. Any replica can serve one, leading or not. A watch ends with its connection, with
+the replica, or when its slot moves to another group; the client then continues at another node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Open, Query, Read, encode_open, encode_query
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
+    FROM_NOW,
+    WatchRequest,
+    decode_credit,
+    decode_unwatch,
+    decode_watch,
+)
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.watches.group_watches import (
+    GroupWatches,
+    ServedWatch,
+    WatchedPartition,
+    ended_frame,
+)
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.quotas import Over
+
+ASK_TICKS: Final = 20
+"""Ticks after which a question without an answer is repeated."""
+NOTE_US: Final = 10_000_000
+"""Watches whose events are gone are logged at most once in this time."""
+_NO_OPERATION: Final = 255
+
+
+class NodeWatches:
+    """All watches of a node."""
+
+    __slots__ = (
+        "_asked", "_caller_of", "_connections", "_groups", "_name_of", "_next", "_noted_us", "_out", "_over",
+        "_send_request", "_settings", "_ticks", "_watched", "lost", "streams",
+    )
+
+    def __init__(
+        self, groups: Groups, out: Outbox, settings: EngineSettings, name_of: Callable[[int], str],
+        caller_of: Callable[[int], Caller], over: Callable[[], Mapping[PrimitiveId, Over]],
+        send_request: SendRequest,
+    ) -> None:
+        """``over`` returns the primitives whose namespace has reached a quota."""
+        self._groups: Final = groups
+        self._out: Final = out
+        self._settings: Final = settings
+        self._name_of: Final = name_of
+        self._caller_of: Final = caller_of
+        self._over: Final = over
+        self._send_request: Final = send_request
+        self.streams = 0
+        """The number of watches."""
+        self.lost = 0
+        """Watches that ended since the history no longer had their next event."""
+        self._noted_us = -NOTE_US
+        self._watched: dict[GroupId, GroupWatches] = {}
+        self._connections: dict[int, dict[int, tuple[GroupWatches, ServedWatch]]] = {}
+        """The watches of each connection, by their ids."""
+        self._asked: dict[int, tuple[GroupId, bytes]] = {}
+        """Questions about partitions, by number: group and target."""
+        self._next = 0
+        self._ticks = 0
+
+    # --- What clients send ----------------------------------------------------------------------------------
+
+    def frame(self, connection: int, kind: int, payload: bytes) -> None:
+        """Handles a WATCH, CREDIT or UNWATCH frame. Raises ProtocolError."""
+        if kind == FrameKind.WATCH:
+            self._watch(connection, decode_watch(payload))
+        elif kind == FrameKind.CREDIT:
+            watch, credit = decode_credit(payload)
+            self._allow(connection, watch, credit)
+        else:
+            self._forget(connection, decode_unwatch(payload))
+
+    def _watch(self, connection: int, request: WatchRequest) -> None:
+        mine = self._connections.get(connection)
+        if mine is not None and request.watch in mine:
+            raise ProtocolError(f"the connection already has a watch with id {request.watch}")
+        refusal = self._refusal(0 if mine is None else len(mine), request)
+        if refusal is not None:
+            self._out.client(connection, ended_frame(request.watch, *refusal))
+            if refusal[0] == Code.QUOTA and self._out.over_quota is not None:
+                self._out.over_quota(connection, refusal[1])
+            return
+        driver = self._groups.all[GroupId(request.group)]
+        group = self._watched.get(driver.group)
+        if group is None:
+            group = self._watched[driver.group] = GroupWatches(driver)
+        elif group.driver is not driver:
+            group.moved(driver)
+        stream = group.add(connection, request)
+        self._connections.setdefault(connection, {})[request.watch] = group, stream
+        self.streams += 1
+        revision = request.complete_up_to(driver.applier.revision)
+        self._out.client(
+            connection, encode_control(FrameKind.WATCHING, [request.watch, driver.group, revision])
+        )
+        self._ask_if_unknown(group, stream.watched)
+        if len(stream.watched.streams) == 1:
+            self._keep_if_idle(group, stream.watched)
+        self._groups.touch(driver)
+
+    def _refusal(self, count: int, request: WatchRequest) -> tuple[int, str] | None:
+        """Why a watch cannot be served here, or None."""
+        settings = self._settings
+        if count >= settings.watches_a_connection_max:
+            return Code.OVERLOADED, f"the connection already has {count} watches"
+        if self.streams >= settings.watches_max:
+            return Code.OVERLOADED, f"the node already serves {self.streams} watches"
+        over = self._over()
+        if over and request.after == FROM_NOW:  # With a position, a client resumes what it had.
+            found = over.get(_primitive(request))
+            if found is not None and found.watching is not None:
+                return found.watching.code, found.watching.text
+        driver = self._groups.all.get(GroupId(request.group))
+        if driver is None:
+            return Code.UNAVAILABLE, "no replica of the group is on this node"
+        if not driver.replica.is_voter:
+            return Code.UNAVAILABLE, "the replica on this node is still learning, or was removed"
+        if not driver.applier.owns(request.slot, request.epoch):
+            return Code.WRONG_SLOT, "the group does not own the slot"
+        return None
+
+    def _allow(self, connection: int, watch: int, credit: int) -> None:
+        found = self._connections.get(connection, {}).get(watch)
+        if found is not None:  # The watch may have ended before the client knew.
+            group, stream = found
+            group.allow(stream, credit)
+            driver = self._groups.all.get(group.driver.group)  # It may be newer than the streams' driver.
+            if driver is not None and not stream.covered:
+                self._groups.touch(driver)
+
+    def _forget(self, connection: int, watch: int) -> None:
+        mine = self._connections.get(connection)
+        found = None if mine is None else mine.pop(watch, None)
+        if found is not None:
+            self._drop(*found)
+
+    def closed(self, connection: int) -> None:
+        """Ends the watches of a connection that is closed."""
+        for found in self._connections.pop(connection, {}).values():
+            self._drop(*found)
+
+    def _drop(self, group: GroupWatches, stream: ServedWatch) -> None:
+        group.remove(stream)
+        self.streams -= 1
+        if not group.streams:
+            self._watched.pop(group.driver.group, None)
+
+    def _end(self, group: GroupWatches, stream: ServedWatch, code: int, text: str) -> None:
+        mine = self._connections.get(stream.connection)
+        if mine is not None and mine.pop(stream.request.watch, None) is not None:
+            self._out.client(stream.connection, ended_frame(stream.request.watch, code, text))
+            self._drop(group, stream)
+            if code == Code.COMPACTED:
+                self._note_lost(stream.connection)
+
+    def _note_lost(self, connection: int) -> None:
+        """Tells the operator whose watch has ended, so that the program can be found."""
+        self.lost += 1
+        now_us = self._out.counts.round_us
+        if now_us - self._noted_us >= NOTE_US:
+            self._noted_us = now_us
+            name, host = self._name_of(connection), self._caller_of(connection).address
+            self._out.note(
+                f"a watch of the client {name!r} at {host or 'this node'} has ended: it read its events too "
+                f"slowly, or came back too late ({self.lost} since the start)"
+            )
+
+    def primitives(self) -> Iterator[PrimitiveId]:
+        """The primitive of each watch."""
+        for mine in self._connections.values():
+            for _, stream in mine.values():
+                yield _primitive(stream.request)
+
+    # --- Rounds ---------------------------------------------------------------------------------------------
+
+    def round(self, now_ms: int, active: dict[GroupId, GroupDriver]) -> None:
+        """Sends the events that the active groups have applied. Call it after all of them have, and before
+        their state is written."""
+        for number, driver in active.items():
+            group = self._watched.get(number)
+            if group is None:
+                continue
+            if driver is not group.driver:
+                group.moved(driver)
+            for stream, code, text in group.round(now_ms, self._out):
+                self._end(group, stream, code, text)
+            group.send_watermarks(now_ms, self._out)
+            if group.has_more():
+                self._groups.touch(driver)
+
+    def has_streams(self, group: GroupId) -> bool:
+        """Whether this node serves a watch from its replica of the group."""
+        return group in self._watched
+
+    def drivers(self) -> list[GroupDriver]:
+        """The replicas with streams. Each round has something to do for them."""
+        groups = self._groups.all
+        return [groups[number] for number in self._watched if number in groups]
+
+    def tick(self) -> None:
+        """Handles changes that no event announces: replicas that have left, and partitions that are not open
+        yet, or idle."""
+        self._ticks += 1
+        again = self._ticks % ASK_TICKS == 0
+        if again:
+            self._asked.clear()
+        for number, group in list(self._watched.items()):
+            if number not in self._groups.all:
+                for watched in list(group.watched.values()):
+                    for stream in list(watched.streams):
+                        self._end(group, stream, Code.UNAVAILABLE, "the replica left this node")
+            elif again:
+                for watched in group.unknown():
+                    watched.asked = False
+                    self._ask_if_unknown(group, watched)
+                for watched in group.watched.values():
+                    self._keep_if_idle(group, watched)
+
+    def _keep_if_idle(self, group: GroupWatches, watched: WatchedPartition) -> None:
+        """Keeps the group from removing a watched election that has no candidates: opens it again."""
+        driver = group.driver
+        if driver.applier.is_idle(*watched.key):
+            slot, primitive, partition = watched.key
+            type = next(iter(watched.streams)).request.type
+            record = Open(slot, primitive, partition, type, driver.applier.revision, b"")
+            self._send_request(NodePart.NONE, 0, driver.group, encode_open(record))
+
+    # --- Partitions that are not open here ------------------------------------------------------------------
+
+    def _ask_if_unknown(self, group: GroupWatches, watched: WatchedPartition) -> None:
+        """Asks the group's leader about a partition that is not open here. If the primitive exists, the
+        leader opens the partition for it; else the watch ends. The query names an operation that no type has,
+        and so does nothing else."""
+        driver = group.driver
+        if watched.asked or driver.applier.knows(*watched.key):
+            return
+        watched.asked = True
+        slot, primitive, partition = watched.key
+        stream = next(iter(watched.streams))
+        self._next += 1
+        self._asked[self._next] = driver.group, watched.target
+        request = stream.request
+        query = Query(
+            slot, request.epoch, primitive, partition, request.type, _NO_OPERATION, Read.LINEARIZABLE, 0, [],
+            b"",
+        )
+        self._send_request(NodePart.WATCHES, self._next, driver.group, encode_query(query))
+
+    def answered(self, origin: Origin, answer: bytes) -> None:
+        """Handles the answer to a question about a partition. One that settles nothing is repeated later."""
+        number, target = self._asked.pop(origin.request, (GroupId(0), b""))
+        group = self._watched.get(number)
+        watched = None if group is None else group.watched.get(target)
+        code = answer[0]
+        if group is None or watched is None or group.driver.applier.knows(*watched.key):
+            return
+        if code in (Code.UNKNOWN_PRIMITIVE, Code.TYPE_MISMATCH):
+            is_unknown = code == Code.UNKNOWN_PRIMITIVE
+            text = "there is no such primitive" if is_unknown else "the primitive has another type"
+            for stream in list(watched.streams):
+                self._end(group, stream, code, text)
+
+
+def _primitive(request: WatchRequest) -> PrimitiveId:
+    return PrimitiveId(SlotId(request.primitive_slot), Revision(request.primitive_revision))

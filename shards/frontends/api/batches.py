@@ -1,0 +1,191 @@
+"""Runs the calls of ``SessionService.Batch``.
+
+A new task and cancel scope would cost as much as the call itself, so both serve one call after another.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from operator import itemgetter
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.errors import Overloaded
+from quorate.shards.frontends.api.errors import EXPECTED, cancelled, described
+from quorate.shards.frontends.api.invoking import Invoker, single
+from quorate.shards.frontends.api.messages import class_of
+from quorate.shards.frontends.api.sessions import Session
+from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
+
+BYTES_MAX: Final = 64 << 20
+CALL_BYTES: Final = 2048
+"""The calls under way may weigh ``BYTES_MAX``. Each weighs its request, and this."""
+READS_MAX: Final = 256
+"""Reads that run at a time, since each answer may be large. Other calls may wait for long, so all run."""
+IDLE_MAX: Final = 1024
+SLICE_CALLS: Final = 512
+MESSAGE_BYTES: Final = 256 * 1024
+Request: Final = class_of("SessionServiceBatchRequest")
+_Response: Final = class_of("SessionServiceBatchResponse")
+_Result = tuple[int, bytes, dict[str, Any] | None]
+"""A call's id, and its response or its error."""
+_id_of: Final = itemgetter(0)
+
+
+class _Call:
+    __slots__ = ("id", "invoker", "is_given_up", "request", "scope")
+
+    def __init__(self, id: int, invoker: Invoker, request: bytes) -> None:
+        self.id, self.invoker, self.request = id, invoker, request
+        self.scope: trio.CancelScope | None = None
+        self.is_given_up = False
+
+
+class _Lane:
+    """Calls that begin in their order, and the tasks that run them."""
+
+    def __init__(self, room: int) -> None:
+        self.calls: Final[deque[_Call]] = deque()
+        self.idle: Final = trio.lowlevel.ParkingLot()
+        self.room = room
+        """How many more tasks it may have."""
+        self.added = 0
+        """Calls for which no task was woken yet."""
+
+
+class Batch:
+    """One stream."""
+
+    def __init__(self, session: Session, exchange: Exchange) -> None:
+        self._session: Final = session
+        self._exchange: Final = exchange
+        self._calls: Final[dict[int, _Call]] = {}
+        self._bytes = 0
+        self._lanes: Final = (_Lane(BYTES_MAX // CALL_BYTES), _Lane(READS_MAX))
+        self._response, self._response_bytes = _Response(), 0
+        self._written: list[_Result] = []
+        """The results of writes, until they are put in order."""
+        self._sender: Final = trio.lowlevel.ParkingLot()
+        self._has_ended = False
+
+    async def serve(self, first: Any) -> None:
+        """Serves until the program sends no more, and all its calls have ended."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._receive, first, nursery)
+            while self._calls or self._written or self._response_bytes or not self._has_ended:
+                if not self._written and not self._response_bytes:
+                    await self._sender.park()
+                await self._answer_writes()
+                self._send()
+            nursery.cancel_scope.cancel()
+
+    async def _answer_writes(self) -> None:
+        """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
+
+        trio runs the tasks that it wakes together in any order. One pass later, all of them have their
+        results here. Results of that later pass may still lack earlier ones, so they wait for the next."""
+        ripe, self._written = self._written, []
+        if ripe and self._calls:
+            await trio.lowlevel.checkpoint()
+        bound = min(map(_id_of, self._written), default=math.inf)
+        for result in sorted(ripe, key=_id_of):
+            if _id_of(result) < bound:
+                self._answer(*result)
+            else:
+                self._written.append(result)
+
+    async def _receive(self, request: Any, nursery: trio.Nursery) -> None:
+        while True:
+            for start in range(0, len(request.calls), SLICE_CALLS):
+                if start:
+                    await trio.lowlevel.checkpoint()
+                if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
+                    await self._exchange.drained()
+                for call in request.calls[start : start + SLICE_CALLS]:
+                    self._take(call.id, call.method, call.request)
+                for lane in self._lanes:
+                    for _ in range(min(lane.room, lane.added - len(lane.idle.unpark(count=lane.added)))):
+                        lane.room -= 1
+                        nursery.start_soon(self._work, lane)
+                    lane.added = 0
+            if (data := await self._exchange.receive()) is None:
+                break
+            request = Request.FromString(data)
+        self._has_ended = True
+        self._sender.unpark()
+
+    def _take(self, id: int, path: str, request: bytes) -> None:
+        call = self._calls.get(id)
+        if not path:
+            if call is not None:
+                call.is_given_up = True
+                if call.scope is not None:
+                    call.scope.cancel()
+            return
+        if call is not None:
+            raise ValueError(f"a call with the id {id} is still under way; give each call its own")
+        try:
+            invoker = single(path)
+            if self._bytes >= BYTES_MAX:
+                raise Overloaded(f"{len(self._calls)} calls are under way on this stream; wait for some")
+        except (ValueError, Overloaded) as error:
+            self._answer(id, b"", described(error))
+            return
+        call = self._calls[id] = _Call(id, invoker, request)
+        self._bytes += len(request) + CALL_BYTES
+        lane = self._lanes[invoker.is_read]
+        lane.calls.append(call)
+        lane.added += 1
+
+    async def _work(self, lane: _Lane) -> None:
+        session, calls = self._session, lane.calls
+        while True:
+            with trio.CancelScope() as scope:
+                while True:
+                    while not calls:
+                        if len(lane.idle) >= IDLE_MAX:
+                            lane.room += 1
+                            return
+                        await lane.idle.park()
+                    call = calls.popleft()
+                    if call.is_given_up:
+                        self._finish(call, b"", cancelled(is_undone=True))
+                        continue
+                    call.scope, invoker = scope, call.invoker
+                    try:
+                        result = await invoker.call(session, invoker.parse(call.request))
+                        self._finish(call, invoker.response(session, result))
+                    except EXPECTED as error:
+                        self._finish(call, b"", described(error))
+                    if call.is_given_up:  # Its outcome came first, but the scope is used up.
+                        break
+                    if calls and invoker.is_read and self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
+                        await self._exchange.drained()
+            if scope.cancelled_caught:
+                self._finish(call, b"", cancelled(is_undone=call.invoker.is_undone))
+
+    def _finish(self, call: _Call, response: bytes, error: dict[str, Any] | None = None) -> None:
+        del self._calls[call.id]
+        self._bytes -= len(call.request) + CALL_BYTES
+        call.request = b""
+        if call.invoker.is_read:
+            self._answer(call.id, response, error)
+        else:
+            if not self._written:
+                self._sender.unpark()
+            self._written.append((call.id, response, error))
+
+    def _answer(self, id: int, response: bytes, error: dict[str, Any] | None) -> None:
+        if not self._response_bytes:
+            self._sender.unpark()
+        self._response.results.add(id=id, response=response, error=error)
+        self._response_bytes += len(response) + 64
+        if self._response_bytes >= MESSAGE_BYTES:
+            self._send()
+
+    def _send(self) -> None:
+        if self._response_bytes:
+            self._exchange.send(self._response.SerializeToString())
+            self._response, self._response_bytes = _Response(), 0

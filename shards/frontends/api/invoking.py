@@ -1,0 +1,215 @@
+"""Turns a request into a call of a Python handle, and its result into the response."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import cache
+from typing import Any, Final
+
+from quorate.primitives.errors import SessionLost, TooLarge
+from quorate.primitives.handles.callers import CALLER
+from quorate.primitives.handles.steps import NotApplied, Step
+from quorate.primitives.types.group.handle import Message
+from quorate.primitives.wire.transaction_records import CALLS_MAX
+from quorate.router.client.client import Client
+from quorate.router.languages.schema import Method, Service
+from quorate.shards.frontends.api.errors import described
+from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, field_writer, fields_reader
+from quorate.shards.frontends.api.sessions import Session
+
+HANDLES_MAX: Final = 4096
+"""A session caches this many handles, whose targets have up to ``TARGET_BYTES_MAX``."""
+TARGET_BYTES_MAX: Final = 4096
+SERVICES: Final = {service.name: service for service in SCHEMA.services}
+METHODS: Final = {
+    service.path(method): (service, method)
+    for service in SCHEMA.services for method in service.methods if method.kind != "session"
+}
+
+
+class Invoker:
+    """Calls one method."""
+
+    def __init__(self, service: Service, method: Method) -> None:
+        arguments = SCHEMA.messages[method.request].fields[1:]
+        result = next(iter(SCHEMA.messages[method.response].fields), None)
+        self.name: Final = method.name
+        self.kind: Final = method.kind
+        self.is_read: Final = any(field.name == "read" for field in arguments)
+        self.is_undone: Final = self.is_read or (
+            method.kind == "taking" and method.name not in ("transact", "send", "send_any", "grant")
+        )
+        """Whether a cancelled call leaves no effect."""
+        self.parse: Final[Callable[[bytes], Any]] = class_of(method.request).FromString
+        self.arguments: Final = fields_reader(arguments)
+        self._service: Final = service
+        self._target: Final = class_of(service.target).FromString
+        self._response: Final = class_of(method.response)
+        self._write: Final = None if result is None else field_writer(result)
+        self._is_bool: Final = result is not None and result.type == "bool"
+        self._holds: Final = result is not None and result.type in SERVICES
+        self._has_default: Final = result is not None and (result.type, result.label) == ("value", "optional")
+        self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
+
+    def session_id(self, request: Any) -> str:
+        """The session that a request names."""
+        return str(self._target(request.target).session)
+
+    def owner(self, session: Session, request: Any) -> Any:
+        """The handle or grant that a request is for; None for a grant that the session has forgotten."""
+        name, target, handles = self._service.name, request.target, session.handles
+        found = handles.get((name, target))
+        if found is not None:
+            return found
+        if self._service.target == "HeldTarget":
+            found = session.held(self._target(target).held)
+            if found is not None and type(found).__name__ != name:
+                raise ValueError(f"this is a {type(found).__name__}: call {type(found).__name__}Service")
+            return found
+        found = self.open(session.client, request)
+        if name == "KvLease":  # It remembers its release, which a later lease of that number must not.
+            return session.kv_leases.get(_lease_key(found), found)
+        if len(target) <= TARGET_BYTES_MAX:
+            if len(handles) >= HANDLES_MAX:
+                del handles[next(iter(handles))]
+            handles[name, target] = found
+        return found
+
+    def open(self, client: Client, request: Any) -> Any:
+        """A new handle for the target of a request."""
+        return _opener(self._service.name)(client, self._target(request.target))
+
+    def call(self, session: Session, request: Any) -> Any:
+        """Calls the method. Returns an awaitable, or the iterator of a listing."""
+        owner, arguments = self.owner(session, request), self.arguments(request)
+        if owner is None:
+            return self._forgotten()
+        if self._holds or arguments.get("session"):
+            session.check_may_hold()
+        if self._has_default:
+            arguments["default"] = ABSENT
+        if self._adapter is not None:
+            return self._adapter(session, getattr(owner, self.name), **arguments)
+        return getattr(owner, self.name)(**arguments)
+
+    async def _forgotten(self) -> bool:
+        if not self._is_bool:
+            raise SessionLost("the grant was released or lost")
+        return False
+
+    def response(self, session: Session, result: Any, **more: Any) -> bytes:
+        """Encodes a result. The session keeps the grants in it."""
+        if self._write is None:
+            return b""
+        data: bytes = self._response(result=self._write(result, session), **more).SerializeToString()
+        return data
+
+
+@cache
+def invoker_of(path: str) -> Invoker:
+    """Raises ValueError for an unknown method."""
+    if path not in METHODS:
+        raise ValueError(f"there is no method {path!r:.100}; the service may be older than the client")
+    return Invoker(*METHODS[path])
+
+
+def single(path: str) -> Invoker:
+    """The same for a call in a batch or a transaction."""
+    invoker = invoker_of(path)
+    if invoker.kind not in ("plain", "taking"):
+        raise ValueError(f"{path} has many responses, so it needs a gRPC call of its own")
+    return invoker
+
+
+@cache
+def _opener(name: str) -> Callable[[Client, Any], Any]:
+    service = SERVICES[name]
+    if not service.opener:
+        return lambda client, target: client
+    inherited = {field.name for field in SCHEMA.messages[SERVICES[service.parent].target].fields}
+    read = fields_reader([one for one in SCHEMA.messages[service.target].fields if one.name not in inherited])
+
+    def open_it(client: Client, target: Any) -> Any:
+        parent, options = _opener(service.parent)(client, target), read(target)
+        if "together" in options:
+            parent = parent.together(options.pop("together"), namespace=options.pop("namespace", None))
+        names = options.pop("names", ())
+        return getattr(parent, service.opener)(*names, **options)
+
+    return open_it
+
+
+# --- Methods whose arguments or results differ from Python's -------------------------------------------
+
+Bound = Callable[..., Awaitable[Any]]
+
+
+async def _transact(session: Session, transact: Bound, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    if len(steps) > CALLS_MAX:
+        raise TooLarge(f"a transaction of {len(steps)} steps; at most {CALLS_MAX} are allowed")
+    invokers = [single(step["method"]) for step in steps]
+    results = await transact(*(
+        _step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers)
+    ))
+    return [
+        {"error": described(one)} if isinstance(one, Exception) else {"response": by.response(session, one)}
+        for by, one in zip(invokers, results, strict=True)
+    ]
+
+
+def _step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[Any]:
+    request = invoker.parse(data)
+    owner = invoker.owner(session, request)
+    if owner is None:
+        raise NotApplied(f"the grant of step {index + 1} was released or lost; no step took effect", index)
+
+    def call() -> Any:
+        return invoker.call(session, request)
+
+    call.__name__ = invoker.name
+    return Step(owner, call, (), {})
+
+
+async def _delete(session: Session, delete: Bound, **arguments: Any) -> Any:
+    """A task that deletes what it was granted lets go by that. But tasks here serve any of the program's."""
+    token = CALLER.set(session)
+    try:
+        return await delete(**arguments)
+    finally:
+        CALLER.reset(token)
+
+
+async def _complete_many(session: Session, complete: Bound, tasks: list[int]) -> list[bool]:
+    found = [session.held(number) for number in tasks]
+    if None in found and (step := session.client.gathering.step) is not None:
+        raise step.unmet()
+    completed = iter(await complete([task for task in found if task is not None]))
+    return [task is not None and next(completed) for task in found]
+
+
+def _lease_key(lease: Any) -> tuple[str, str, int]:
+    return lease._ref.namespace, lease._ref.name, lease.token
+
+
+async def _grant(session: Session, grant: Bound, ttl: float | None = None) -> int:
+    if ttl is None:
+        session.check_may_hold()
+    lease = await grant(ttl)
+    if ttl is None:
+        session.kv_leases[_lease_key(lease)] = lease
+    return int(lease.token)
+
+
+async def _revoke(session: Session, revoke: Any) -> Any:
+    was_there = await revoke()
+    session.kv_leases.pop(_lease_key(revoke.__self__), None)
+    return was_there
+
+
+_ADAPTERS: Final[dict[str, Bound]] = {
+    "Client.transact": _transact, "delete": _delete, "delete_namespace": _delete,
+    "WorkQueue.complete_many": _complete_many, "Kv.grant": _grant, "KvLease.revoke": _revoke,
+    "Membership.acknowledge": lambda _, call, message, **more: call(Message(message, None), **more),
+    "Machine.call": lambda _, call, command, arguments: call(command, *arguments),
+    "Machine.ask": lambda _, call, query, arguments, **more: call(query, *arguments, **more),
+}

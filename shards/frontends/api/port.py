@@ -1,0 +1,103 @@
+"""Serves ``quorate.v1`` at the node's address ``--grpc``. Other nodes do not load this.
+
+Each session is a client inside this process with its caller's rights, so the engine checks rights and quotas
+as for everybody. A node forwards calls, but no watches. So for groups without a replica here, that client
+also connects to other nodes, as its caller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.levels import LEVEL_OF_CALLERS
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.router.client.client import Client, attach
+from quorate.router.links.link import ByteLink
+from quorate.router.links.network import Poller
+from quorate.router.wire.connection import Welcome
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.api.dialect import API
+from quorate.shards.frontends.api.service import SESSIONS_MAX, Login, Service
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.on_behalf import dial_for
+from quorate.shards.frontends.grpc.port import Port
+from quorate.shards.frontends.monitoring.measured import GrpcCounts
+
+
+class GrpcPort:
+    """The port, and the service's ``Place``."""
+
+    def __init__(
+        self, engine: Engine, address: str, ready: trio.Event, connect: Callable[[Caller], ByteLink], *,
+        door: Door, poller: Poller,
+    ) -> None:
+        """``connect`` opens a connection to this node, which has ``address`` for its own clients."""
+        self._engine: Final = engine
+        self._address: Final = address
+        self._ready: Final = ready
+        self._connect: Final = connect
+        # A session has up to two connections to the node's own port, which must keep room for others.
+        self._service: Final = Service(self, door.gate, max(1, min(SESSIONS_MAX, door.limits.all // 3)))
+        self.port: Final = Port(API, door, self._service.unary, self._service.streaming, poller=poller)
+
+    async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
+        """Serves until cancelled. Closes ``listeners``."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._service.run)
+            await self.port.run(listeners)
+
+    def counts(self) -> GrpcCounts:
+        """For the metrics."""
+        door, service = self.port.door, self._service
+        return GrpcCounts(
+            door.connections, door.limits.all, door.refused.crowded, door.refused.failed,
+            self.port.unauthenticated_calls + service.unauthenticated_calls, len(service.sessions),
+        )
+
+    def trouble(self) -> str:
+        """Why programs should go to another node. Only group 0 counts: the loss of another group's majority
+        looks the same from every node."""
+        if self._engine.leaderships.is_stopping:
+            return "the node is about to stop"
+        system = self._engine.groups.get(SYSTEM_GROUP)
+        if system is None or not self._ready.is_set():
+            return "the node is not ready yet"
+        return "" if system.replica.has_leader else "the node has no contact with a majority of the cluster"
+
+    def connect(
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
+    ) -> AbstractAsyncContextManager[Client]:
+        """A client with the rights of that caller."""
+        return attach(
+            [self._address], partial(self._dial, login), session_timeout=timeout_s, namespace=namespace or "",
+            name=name or f"gRPC client at {login.caller.address}",
+            # The engine refuses a revoked token before the gate ends the session. Calls must outwait that, or
+            # they would fail for good, although the program may have a new token.
+            identity="the gRPC call",
+        )
+
+    async def _dial(self, login: Login, address: str) -> ByteLink:
+        await trio.lowlevel.checkpoint()
+        if address == self._address:
+            return self._connect(login.caller)
+        shard_map, own = self._engine.shard_map, self._engine.node
+        if shard_map is None or all(
+            group == SYSTEM_GROUP or any(node == own for _, node in info.replicas)
+            for group, info in shard_map.groups.items()
+        ):
+            raise ConnectionRefusedError("other nodes are reached through this one")
+        credentials = self.port.door.gate.credentials
+        return await dial_for(login.caller, login.token, address, credentials, self._narrows)
+
+    def _narrows(self, welcome: Welcome) -> bool:
+        """Whether the process that has sent this greeting applies the rights of a node's caller."""
+        cluster, peers, node = self._engine.cluster, self._engine.forwarding, NodeId(welcome.node_id)
+        if cluster is not None and cluster.level >= LEVEL_OF_CALLERS:  # No older release can run in it.
+            return True
+        return peers.up.get(node) == welcome.boot_id and peers.levels[node].know(LEVEL_OF_CALLERS)

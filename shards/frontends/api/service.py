@@ -1,0 +1,267 @@
+"""The methods of ``quorate.v1``, for a port."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Iterator
+from contextlib import AbstractAsyncContextManager, aclosing, contextmanager, nullcontext
+from functools import partial
+from typing import Any, Final, NamedTuple, Protocol
+
+import trio
+
+from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
+from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.router.client.client import Client
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Cause
+from quorate.shards.frontends.api import batches, standard
+from quorate.shards.frontends.api.errors import (
+    EXPECTED,
+    SessionLapsed,
+    Unauthenticated,
+    cancelled,
+    error_of,
+    failure,
+    failure_of,
+)
+from quorate.shards.frontends.api.invoking import METHODS, Invoker, invoker_of
+from quorate.shards.frontends.api.messages import class_of
+from quorate.shards.frontends.api.sessions import Session
+from quorate.shards.frontends.api.watches import Stalls, watch
+from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
+from quorate.shards.frontends.grpc.calls import Peer
+from quorate.shards.frontends.grpc.methods import Exchange, Pace, Streaming, Unary
+from quorate.shards.runtime.process.faults import Contained
+
+OPEN: Final = b"/quorate.v1.SessionService/Open"
+BATCH: Final = b"/quorate.v1.SessionService/Batch"
+TIMEOUT_S: Final = 10.0
+SESSIONS_MAX: Final = 1000
+STREAMS_MAX: Final = 32_768
+"""The watches, listings and taking calls that one connection may have under way."""
+
+
+class Login(NamedTuple):
+    """Who calls."""
+
+    caller: Caller
+    token: str
+    """Its valid token, for other nodes; empty if it has shown none."""
+
+
+class Place(Protocol):
+    """Where the service runs: a proxy, or a node."""
+
+    def connect(
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
+    ) -> AbstractAsyncContextManager[Client]:
+        """A client with the rights of that caller."""
+
+    def trouble(self) -> str:
+        """Why programs should go elsewhere, such as a node that is cut off; empty if they need not."""
+
+
+class Service:
+    """All sessions at one place."""
+
+    _nursery: trio.Nursery
+
+    def __init__(self, place: Place, gate: Gate, sessions_max: int = SESSIONS_MAX) -> None:
+        self._place: Final = place
+        self._gate: Final = gate
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
+        self._sessions_max: Final = sessions_max
+        self.sessions: Final[dict[Hashable, Session]] = {}
+        """By id; those for calls without a session by a tuple of their caller."""
+        self._streams: Final[Counter[int]] = Counter()
+        """By connection."""
+        self._opening: Final = trio.Lock()
+        self._watch: Final = partial(watch, Stalls())
+        self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
+        self.streaming: Final[dict[bytes, Streaming]] = standard.streaming(place.trouble) | {
+            OPEN: partial(_reporting, self._open), BATCH: partial(_reporting, self._batch),
+        }
+        for path, (_, method) in METHODS.items():
+            if method.kind == "plain":
+                self.unary[path.encode()] = partial(_reporting, self._answer, path)
+            else:
+                self.streaming[path.encode()] = partial(_reporting, self._stream, path)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Runs the sessions until cancelled. That releases nothing: they expire in the cluster."""
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            await trio.sleep_forever()
+
+    async def unused(self) -> None:
+        """Waits until no program has a session."""
+        while session := next((one for key, one in self.sessions.items() if key == one.id), None):
+            await session.ended.wait()
+
+    # --- Sessions -------------------------------------------------------------------------------------
+
+    async def _identify(self, peer: Peer) -> Login:
+        try:
+            caller = await self._gate.identify(peer.caller, peer.token)
+        except Denied as denied:
+            self.unauthenticated_calls += denied.denial.cause != Cause.NO_NEWS
+            raise
+        return Login(caller, peer.token if caller.token else "")
+
+    async def _start(self, key: Hashable, login: Login, session: Session) -> Session:
+        """Call it with the lock ``_opening``."""
+        if trouble := self._place.trouble():
+            raise Unavailable(trouble)
+        if len(self.sessions) >= self._sessions_max:
+            raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
+        self._gate.issue(session, Pass(login.caller, None, session.lapse))  # Every call runs in a session.
+        started = trio.Event()
+        self._nursery.start_soon(self._keep, key, session, started)
+        await started.wait()
+        if session.ended.is_set():
+            raise Unavailable("the session could not be opened; the service's log says why")
+        return session
+
+    async def _keep(self, key: Hashable, session: Session, started: trio.Event) -> None:
+        def offer() -> None:
+            self.sessions[key] = session
+            started.set()
+
+        try:
+            with Contained("a session of the gRPC API"):
+                await session.run(offer)
+        finally:
+            self._gate.release(session)
+            started.set()
+            if self.sessions.get(key) is session:
+                del self.sessions[key]
+
+    async def _session(self, caller: Login, id: str) -> Session:
+        session = self.sessions.get(id or (caller,))
+        if session is not None and not session.is_over and session.caller == caller:
+            return session
+        if id:
+            raise ClientClosed
+        async with self._opening:
+            session = self.sessions.get((caller,))
+            if session is not None and not session.is_over:
+                return session
+            connect = partial(self._place.connect, caller, TIMEOUT_S, None, None)
+            return await self._start((caller,), caller, Session(caller, connect, TIMEOUT_S, None))
+
+    async def _open(self, exchange: Exchange) -> None:
+        caller = await self._identify(exchange.peer)
+        parse = class_of("SessionServiceOpenRequest").FromString
+        ping = parse(await _first(exchange))
+        timeout_s = ping.timeout if ping.HasField("timeout") else TIMEOUT_S
+        if not 0.5 <= timeout_s <= 3600:
+            raise ValueError(f"a session's timeout is 0.5 to 3600 seconds, not {timeout_s}")
+        namespace = check_namespace(ping.namespace) if ping.HasField("namespace") else None
+        name = check_name(ping.name) if ping.name else None
+        connect = partial(self._place.connect, caller, timeout_s, namespace, name)
+        session = Session(caller, connect, timeout_s, exchange.send)
+        async with self._opening:
+            await self._start(session.id, caller, session)
+        sound_s, settings = trio.current_time(), session.client.driver.core.settings
+        try:
+            with session.used():
+                while not ping.close:
+                    if not (trouble := self._place.trouble()):
+                        sound_s = trio.current_time()
+                    elif trio.current_time() - sound_s >= settings.timeout_ms / 1000:
+                        raise Unavailable(trouble)  # Its leases have run out anyway.
+                    session.ping(ping.clock, ping.held)
+                    if (data := await exchange.receive()) is None:
+                        return
+                    ping = parse(data)
+        except SessionLapsed as error:
+            raise Unauthenticated(str(error)) from None
+        session.close()
+        await session.ended.wait()
+
+    # --- Calls ----------------------------------------------------------------------------------------
+
+    async def _batch(self, exchange: Exchange) -> None:
+        caller = await self._identify(exchange.peer)
+        first = batches.Request.FromString(await _first(exchange))
+        session = await self._session(caller, first.session)
+        with session.used():
+            await batches.Batch(session, exchange).serve(first)
+
+    async def _answer(self, path: str, peer: Peer, data: bytes) -> bytes:
+        caller, invoker = await self._identify(peer), invoker_of(path)
+        request = invoker.parse(data)
+        session = await self._session(caller, invoker.session_id(request))
+        with session.used():
+            return invoker.response(session, await invoker.call(session, request))
+
+    async def _stream(self, path: str, exchange: Exchange) -> None:
+        caller, invoker = await self._identify(exchange.peer), invoker_of(path)
+        request = invoker.parse(await _first(exchange))
+        session = await self._session(caller, invoker.session_id(request))
+        serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
+        with session.used(), self._counted(exchange.peer.connection):
+            await serve(invoker, session, request, exchange)
+
+    @contextmanager
+    def _counted(self, connection: int) -> Iterator[None]:
+        if self._streams[connection] >= STREAMS_MAX:
+            raise Overloaded(f"the client already has {STREAMS_MAX} watches and listings; close some")
+        self._streams[connection] += 1
+        try:
+            yield
+        finally:
+            self._streams[connection] -= 1
+            if not self._streams[connection]:
+                del self._streams[connection]
+
+
+async def _first(exchange: Exchange) -> bytes:
+    data = await exchange.receive()
+    if data is None:
+        raise ValueError("the call has no request")
+    return data
+
+
+async def _take(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    """A second request gives up. The program gets the result after all, or CANCELLED after the withdrawal."""
+
+    async def give_up() -> None:
+        if await exchange.receive() is not None:
+            nursery.cancel_scope.cancel()
+
+    response = None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(give_up)
+        response = invoker.response(session, await invoker.call(session, request))
+        exchange.send(response)
+        nursery.cancel_scope.cancel()
+    if response is None:
+        raise failure(cancelled(is_undone=invoker.is_undone))
+
+
+async def _list(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    items, pace = invoker.call(session, request), Pace()
+    async with aclosing(items) if isinstance(items, AsyncGenerator) else nullcontext():
+        async for item in items:
+            exchange.send(invoker.response(session, item))
+            await pace.keep(exchange)
+            await exchange.drained()
+            if invoker.kind == "pulling" and await exchange.receive() is None:
+                return
+
+
+async def _reporting(serve: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
+    try:
+        return await serve(*arguments)
+    except Exception as error:
+        first = error
+        while isinstance(first, ExceptionGroup):
+            first = first.exceptions[0]
+        if isinstance(first, Denied):
+            first = error_of(first.denial)
+        if isinstance(first, EXPECTED):
+            raise failure_of(first) from None
+        raise

@@ -1,0 +1,251 @@
+"""A program's session: its Python client, what it holds, and until when it may rely on that.
+
+The program pings with its clock's reading, and gets a promise on that clock. Three rules keep the promise:
+
+1. A broken stream or a service that stops releases nothing, since the program may still be working.
+2. A timeout without pings ends the session. Otherwise a frozen program would hold its locks for ever.
+3. A grant that is lost early, as by a deletion, is let go only when the program has released it, or its
+   promise has run out.
+"""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager, suppress
+from itertools import count
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.errors import ClientClosed, Overloaded, SessionLost
+from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
+from quorate.primitives.types.election.handle import Term
+from quorate.router.client.client import Client
+from quorate.shards.engine.access.standing import Denial
+from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
+from quorate.shards.frontends.api.messages import encode
+
+DRIFT: Final = 0.98
+"""The part of a time that is promised, since clocks drift."""
+HOLDS_MAX: Final = 32_768
+NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
+
+
+class _Hold:
+    """A grant of the program."""
+
+    __slots__ = ("dropped", "held", "is_lost", "named_s", "until")
+
+    def __init__(self, held: Held) -> None:
+        self.held: Final = held
+        self.named_s = trio.current_time()
+        """When the program was last promised something about it."""
+        self.until = 0
+        self.is_lost = False
+        self.dropped: trio.Event | None = None
+        """Exists once a task attends to it. A grant that is released between two pings needs none."""
+
+
+class Session:
+    """One program's session, or that of all calls which one caller makes without a session."""
+
+    client: Client
+    _nursery: trio.Nursery
+
+    def __init__(
+        self, caller: Hashable, connect: Callable[[], AbstractAsyncContextManager[Client]], timeout_s: float,
+        tell: Callable[[bytes], object] | None,
+    ) -> None:
+        """``tell`` sends a promise. Without it the session holds nothing, and ends when it is not used."""
+        self.id: Final = secrets.token_hex(16)
+        self.caller: Final = caller
+        self.timeout_s: Final = timeout_s
+        self.handles: Final[dict[tuple[str, bytes], Any]] = {}
+        self.kv_leases: Final[dict[Hashable, Held]] = {}
+        """Those that end with the session. Each keeps the client's lease alive."""
+        self.ended: Final = trio.Event()
+        self._connect: Final = connect
+        self._tell: Final = tell
+        self._holds: Final[dict[int, _Hold]] = {}
+        self._numbers: Final = count(1)
+        self._heard_s, self._their_us = trio.current_time(), 0
+        self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
+        self._uses: Final[set[trio.CancelScope]] = set()
+        self._is_over = False
+        self._denial: Denial | None = None
+        """Why the gate has ended the caller's pass."""
+        self._watcher: Client | None = None
+        self._opening: Final = trio.Lock()
+
+    async def run(self, started: Callable[[], object]) -> None:
+        """Runs the client until the program closes the session or falls silent."""
+        try:
+            async with self._connect() as self.client, trio.open_nursery() as self._nursery:
+                started()
+                try:
+                    with self._life:
+                        await trio.sleep_forever()
+                finally:
+                    self._end()
+        finally:
+            self.ended.set()
+
+    def _end(self) -> None:
+        self._is_over = True
+        if self._tell is not None and (self._denial is not None or not self._life.cancel_called):
+            self.client.driver.keeps_session = True  # Rule 1.
+        for hold in self._holds.values():
+            hold.held.leave_to_session()  # So a lock's delay applies, and a task counts its lost worker.
+            if hold.dropped is not None:
+                hold.dropped.set()
+        for scope in (*self._uses, self._nursery.cancel_scope):
+            scope.cancel()
+
+    def close(self) -> None:
+        """The program relies on nothing any more."""
+        self._life.cancel()
+
+    def lapse(self, denial: Denial) -> None:
+        """The gate no longer serves the caller: ends the session. By rule 1 that releases nothing."""
+        if not self.is_over:
+            self._denial = denial
+            self._life.cancel()
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it takes no more calls."""
+        return self._is_over or self._life.cancel_called
+
+    @contextmanager
+    def used(self) -> Iterator[None]:
+        """The block of a call. If the session ends, it is cancelled and raises SessionLost."""
+        self._check_open()
+        with trio.CancelScope() as scope:
+            self._uses.add(scope)
+            if self._tell is None:
+                self._life.deadline = math.inf
+            try:
+                yield
+            finally:
+                self._uses.remove(scope)
+                if self._tell is None and not self._uses:
+                    self._life.deadline = trio.current_time() + self.timeout_s
+        if scope.cancelled_caught:
+            raise self._lapsed() or SessionLost("the session ended while the call was under way")
+
+    def _check_open(self) -> None:
+        if self.is_over:
+            raise self._lapsed() or ClientClosed
+
+    def _lapsed(self) -> Exception | None:
+        if self._denial is None:
+            return None
+        return (CallerLapsed if self._tell is None else SessionLapsed)(self._denial.text)
+
+    async def watcher(self) -> Client:
+        """A second client, for watches. In the first, a slow reader would delay the answers of all calls."""
+
+        async def keep(task_status: trio.TaskStatus[Client]) -> None:
+            async with self._connect() as client:
+                task_status.started(client)
+                await trio.sleep_forever()
+
+        async with self._opening:
+            self._check_open()
+            client: Any = self._watcher or await self._nursery.start(keep)
+            self._watcher = client
+        assert isinstance(client, Client)
+        return client
+
+    # --- Promises -------------------------------------------------------------------------------------
+
+    def ping(self, their_us: int, numbers: Sequence[int]) -> None:
+        """Prolongs the session and the grants that the program names, and releases forgotten ones."""
+        self._check_open()
+        if not 0 <= their_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
+            raise ValueError(f"a ping has a clock from 0, in microseconds, and up to {HOLDS_MAX} grants")
+        now_s = self._heard_s = trio.current_time()
+        self._their_us = their_us
+        self._life.deadline = now_s + self.timeout_s  # Rule 2.
+        for number in numbers:
+            if (hold := self._holds.get(number)) is not None:
+                hold.named_s = now_s
+                self._attended(number, hold)
+        for number, hold in list(self._holds.items()):
+            if hold.held.is_done or now_s - hold.named_s >= self.timeout_s:
+                del self._holds[number]
+                if hold.dropped is not None or not hold.held.is_done:
+                    self._attended(number, hold).set()
+        self._promise(numbers)
+
+    def _promise(self, numbers: Sequence[int]) -> None:
+        assert self._tell is not None
+        self._tell(encode(
+            "SessionServiceOpenResponse", session=self.id, clock=self._their_us, held=numbers,
+            held_until=[self._until(self._holds.get(number)) for number in numbers],
+            until=self._their_us + int(self.timeout_s * DRIFT * 1e6), state=self.client.session.state,
+        ))
+
+    def _until(self, hold: _Hold | None) -> int:
+        if hold is None or hold.is_lost or hold.held.is_done:
+            return 0
+        since_s = trio.current_time() - self._heard_s  # First, so that a pause in between promises less.
+        if left_s := hold.held.remaining():
+            hold.until = self._their_us + int(min(self.timeout_s, since_s + left_s) * DRIFT * 1e6)
+        # The last promise stands during a release, since its transaction may not take effect.
+        return hold.until if left_s or hold.held.state == RELEASED else 0
+
+    # --- Grants ---------------------------------------------------------------------------------------
+
+    def check_may_hold(self) -> None:
+        """Call it before a call that may hold something."""
+        if self._tell is None:
+            raise ValueError(NEEDS_SESSION)
+        if len(self._holds) >= HOLDS_MAX:
+            raise Overloaded(f"the session already has {HOLDS_MAX} grants; release some")
+
+    def hold(self, held: Held) -> dict[str, Any]:
+        """Keeps a grant, and returns its fields ``held`` and ``until``."""
+        if self.is_over:
+            raise SessionLost("the session ended before the grant could be delivered")
+        number = next(self._numbers)
+        hold = self._holds[number] = _Hold(held)
+        if isinstance(held, Term):  # Only a term that is entered notices that it is deposed.
+            self._attended(number, hold)
+        return {"held": number, "until": self._until(hold)}
+
+    def held(self, number: int) -> Held | None:
+        """The grant with that number, unless the session has forgotten it."""
+        if self._tell is None:
+            raise ValueError(NEEDS_SESSION)
+        hold = self._holds.get(number)
+        return None if hold is None else hold.held
+
+    def _attended(self, number: int, hold: _Hold) -> trio.Event:
+        if hold.dropped is None:
+            hold.dropped = trio.Event()
+            self._nursery.start_soon(self._attend, number, hold, hold.dropped)
+        return hold.dropped
+
+    async def _attend(self, number: int, hold: _Hold, dropped: trio.Event) -> None:
+        """Tells the program at once if a grant is lost, and releases it when it is dropped."""
+        held = hold.held
+        with suppress(Interrupted):
+            async with held:
+                try:
+                    await dropped.wait()
+                finally:
+                    if not dropped.is_set():
+                        hold.is_lost = True
+                        self._promise([number])
+                        await self._until_let_go(dropped)
+                    if not held.remaining() and not held.lost:
+                        held.abandon()  # The queue counts the attempt of a task whose time limit is over.
+                    raise Interrupted  # A block that succeeds would complete a task.
+
+    @staticmethod
+    async def _until_let_go(dropped: trio.Event) -> None:
+        with trio.CancelScope(shield=True):  # Rule 3.
+            await dropped.wait()

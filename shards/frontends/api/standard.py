@@ -1,0 +1,137 @@
+"""gRPC's own services: health checks and reflection. They tell nothing of the data, so anybody may call them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any, Final
+
+import trio
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.message import DecodeError
+
+from quorate.shards.frontends.api.messages import describe
+from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
+from quorate.shards.frontends.grpc.wire.status import Status
+
+POLL_S: Final = 0.5
+_STATES: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
+
+
+def _message(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
+    """Each field has its number and type. ``*`` before a type makes a list."""
+    return {"name": name, "field": [
+        {"name": field, "number": number, "label": "LABEL_REPEATED" if "*" in kind else "LABEL_OPTIONAL"}
+        | ({"type": f"TYPE_{kind.strip('*').upper()}"} if kind.islower() else {"type_name": kind.strip("*")})
+        for field, (number, kind) in fields.items()
+    ]}
+
+
+@cache
+def _pool() -> Any:
+    pool, file = descriptor_pool.DescriptorPool(), descriptor_pb2.FileDescriptorProto
+    pool.Add(describe())
+    states = {"name": "ServingStatus", "value": [{"name": one, "number": n} for n, one in enumerate(_STATES)]}
+    types = {"input_type": "HealthCheckRequest", "output_type": "HealthCheckResponse"}
+    pool.Add(file(name="health.proto", package="grpc.health.v1", syntax="proto3", message_type=[
+        _message("HealthCheckRequest", service=(1, "string")),
+        _message("HealthCheckResponse", status=(1, "ServingStatus")) | {"enum_type": [states]},
+    ], service=[{"name": "Health", "method": [
+        {"name": "Check", **types}, {"name": "Watch", "server_streaming": True, **types},
+    ]}]))
+    # As much of reflection's messages as a service without extensions needs.
+    pool.Add(file(name="reflection", package="reflection", message_type=[
+        _message("Request", file=(3, "string"), symbol=(4, "string"), services=(7, "string")),
+        _message("Response", asked=(2, "bytes"), files=(4, "Files"), names=(6, "Names"), error=(7, "Error")),
+        _message("Files", files=(1, "*bytes")), _message("Names", names=(1, "*Name")),
+        _message("Name", name=(1, "string")), _message("Error", code=(1, "int32"), text=(2, "string")),
+    ]))
+    return pool
+
+
+def _class(name: str) -> Any:
+    return message_factory.GetMessageClass(_pool().FindMessageTypeByName(name))
+
+
+def _parse(name: str, data: bytes) -> Any:
+    try:
+        return _class(name).FromString(data)
+    except DecodeError as error:
+        raise Failure(Status.INVALID_ARGUMENT, str(error)) from None
+
+
+@cache
+def _services() -> list[str]:
+    files = map(_pool().FindFileContainingSymbol, ("grpc.health.v1.Health", "quorate.v1.Error"))
+    return [service.full_name for file in files for service in file.services_by_name.values()]
+
+
+def _state(trouble: Callable[[], str], data: bytes) -> str:
+    if _parse("grpc.health.v1.HealthCheckRequest", data).service not in ("", *_services()):
+        return "SERVICE_UNKNOWN"
+    return _health(trouble)
+
+
+def _health(trouble: Callable[[], str]) -> str:
+    return "NOT_SERVING" if trouble() else "SERVING"
+
+
+def _told(state: str) -> bytes:
+    return bytes(_class("grpc.health.v1.HealthCheckResponse")(status=state).SerializeToString())
+
+
+async def _check(trouble: Callable[[], str], peer: Peer, data: bytes) -> bytes:
+    if (state := _state(trouble, data)) == "SERVICE_UNKNOWN":
+        raise Failure(Status.NOT_FOUND, "unknown service")
+    return _told(state)
+
+
+async def _watch(trouble: Callable[[], str], exchange: Exchange) -> None:
+    told = _state(trouble, await exchange.receive() or b"")
+    exchange.send(_told(told))
+    while told != "SERVICE_UNKNOWN":
+        await trio.sleep(POLL_S)
+        if (state := _health(trouble)) != told:
+            exchange.send(_told(told := state))
+    await trio.sleep_forever()
+
+
+@cache
+def _encoded(file: Any) -> bytes:
+    return bytes(file.serialized_pb)
+
+
+def _reflected(request: Any) -> dict[str, Any]:
+    if request.HasField("services"):
+        return {"names": {"names": [{"name": name} for name in _services()]}}
+    service = str(request.symbol).rpartition(".")[0]  # The pool finds no methods.
+    try:
+        file = _pool().FindFileByName(request.file) if request.file else _pool().FindFileContainingSymbol(
+            service if service in _services() else request.symbol
+        )
+    except KeyError:
+        return {"error": {"code": Status.NOT_FOUND, "text": "there is no such file, symbol or extension"}}
+    return {"files": {"files": [_encoded(file)]}}
+
+
+async def _reflect(exchange: Exchange) -> None:
+    while (data := await exchange.receive()) is not None:
+        await exchange.drained()
+        found = _reflected(_parse("reflection.Request", data))
+        exchange.send(_class("reflection.Response")(asked=data, **found).SerializeToString())
+
+
+def unary(trouble: Callable[[], str]) -> dict[bytes, Unary]:
+    """The methods with one answer. ``trouble`` says why the service cannot serve."""
+    return {b"/grpc.health.v1.Health/Check": partial(_check, trouble)}
+
+
+def streaming(trouble: Callable[[], str]) -> dict[bytes, Streaming]:
+    """The methods with streams."""
+    return {
+        b"/grpc.health.v1.Health/Watch": partial(_watch, trouble),
+        b"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _reflect,
+        b"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": _reflect,
+    }

@@ -1,0 +1,110 @@
+"""Sends the events of a watch as fast as the program reads them, each with a position to continue from.
+
+One change of an etcd key space can be many events, between which Python has no position. ``POSITION+N`` then
+stands for N events after that position. A primitive that does not exist has no position either. ``CREATION``
+then stands for the moment before its first event.
+
+An open watch buffers some MiB while its program does not read, and a connection may have thousands. So only a
+few stalled watches stay open. The others close, and continue at their position when the program reads again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
+from quorate.primitives.wire.position import Position
+from quorate.shards.frontends.api.invoking import Invoker
+from quorate.shards.frontends.api.messages import CREATION, position_of
+from quorate.shards.frontends.api.sessions import Session
+from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange, Pace
+
+STALLED_MAX: Final = 16
+"""So many watches of a service may stay open for as long as their programs do not read."""
+STALL_S: Final = 0.05
+"""The others stay open for this long."""
+
+
+class Stalls:
+    """The watches of one service that wait for their programs."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    async def wait_for_reader(self, exchange: Exchange) -> bool:
+        """Waits until the client has read what was sent. False: the watch must free its buffer first."""
+        if self._count >= STALLED_MAX:
+            with trio.move_on_after(STALL_S) as limit:
+                await exchange.drained()
+            return not limit.cancelled_caught
+        self._count += 1
+        try:
+            await exchange.drained()
+        finally:
+            self._count -= 1
+        return True
+
+
+async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    """Serves a watch until it fails. One that has overflowed or stalled continues at its position."""
+    handle, options = invoker.open(await session.watcher(), request), invoker.arguments(request)
+    wants_progress = options.pop("progress", False)  # Without it, the position of a quiet watch would age.
+    text, _, number = options.pop("position", "").partition("+")
+    if number and not (text and number.isdecimal()):
+        raise BadPosition("this text is not a position: start without a position")
+    position, sent = position_of(text), int(number or 0)
+    is_missing = text == CREATION
+    pace = Pace()
+    # The second client may begin at a replica that lacks what the session has already seen.
+    is_from_now = not text and not options.get("initial") and "revision" not in options
+    known = await invoker.owner(session, request).position() if is_from_now else None
+
+    def send(event: Any) -> None:
+        shown = str(position) if position else CREATION if is_missing else None
+        exchange.send(invoker.response(session, event, position=f"{shown}+{sent}" if sent else shown))
+
+    while True:
+        try:
+            async with handle.watch(**options, position=position, progress=True) as events:
+                if is_missing and position is None and (now := events.position) is not None:
+                    position = replace(now, marks=(0,) * now.partitions)  # It was created meanwhile.
+                    continue
+                position, seen = position or events.position, 0
+                if known and position and _lags(position, known):
+                    position = position.merged(known)
+                    continue
+                may_create = position is None and not events.is_listing and "revision" not in options
+                # The event that ends an empty listing must come before a position does.
+                is_missing = may_create and not options.get("initial")
+                send(None)
+                async for event in events:
+                    is_missing = may_create
+                    if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
+                        break  # Other streams crowd the connection. The event comes again.
+                    is_change = event.kind != "progress"
+                    seen += is_change
+                    if sent and seen <= sent:
+                        continue
+                    if (now := events.position) is not None:
+                        position, seen = now, 0
+                    sent = seen if position or is_missing else 0  # A listing has nothing to count from.
+                    send(event if is_change or wants_progress else None)
+                    await pace.keep(exchange)
+                    if position is None:  # A listing cannot continue.
+                        await exchange.drained()
+                    elif not await stalls.wait_for_reader(exchange):
+                        break
+        except (WatchOverflow, Unavailable) as error:
+            if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):
+                raise
+        options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+        event = events = None  # They may be large, and the wait long.
+        await exchange.drained()
+
+
+def _lags(position: Position, known: Position) -> bool:
+    is_same = (position.cluster, position.primitive) == (known.cluster, known.primitive)
+    return is_same and not position.covers(known)

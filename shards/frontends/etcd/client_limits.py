@@ -1,0 +1,87 @@
+"""Counts what etcd's clients keep open at one address of a node, and refuses more than its limits permit."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, Final
+
+from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Audit, Caller, NoAudit, note_quota
+from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS, refusal
+from quorate.shards.replica.system import quotas
+from quorate.shards.replica.system.quotas import Kind
+
+WATCHES_MAX: Final = 500_000
+"""Watches, and observers of elections."""
+WAITING_MAX: Final = 100_000
+"""Calls that wait for a lock or a leadership."""
+KEY_BYTES: Final = 1024
+"""For these limits, a watch or a call counts once more for each so many bytes of its keys."""
+CALLER: Final[ContextVar[Caller]] = ContextVar("caller", default=UNKNOWN_CALLER)
+"""The caller that the present task serves, for the audit log."""
+
+
+class Crowd:
+    """The watches and the waiting calls."""
+
+    def __init__(
+        self, namespace: str, settings: Callable[[], Mapping[str, Any]], audit: Audit | None = None
+    ) -> None:
+        """``settings`` returns those of the cluster, which have its quotas."""
+        self._namespace: Final = namespace
+        self._settings: Final = settings
+        self._audit: Final = audit or NoAudit()
+        self._seen: Mapping[str, Any] | None = None
+        self._reached: dict[str, str] = {}
+        """The refusal for each kind of quota that the namespace has reached, by the settings ``_seen``."""
+        self.watches = self.waiting = 0
+        self._watches_weight = self._waiting_weight = 0
+        self.backlog_bytes = 0
+        """The changes that wait for slow clients."""
+
+    def add_watch(self, key_bytes: int, *, is_resumed: bool = False) -> None:
+        """Counts a watch. Raises Failure. A quota refuses no watch that a client may be resuming."""
+        weight = _weight(key_bytes)
+        if self._watches_weight + weight > WATCHES_MAX:
+            raise refusal(TOO_MANY_REQUESTS)
+        if not is_resumed:
+            self._check_quota(Kind.WATCHES)
+        self.watches += 1
+        self._watches_weight += weight
+
+    def remove_watch(self, key_bytes: int) -> None:
+        """Counts a watch no more."""
+        self.watches -= 1
+        self._watches_weight -= _weight(key_bytes)
+
+    @contextmanager
+    def waiter(self, key_bytes: int) -> Iterator[None]:
+        """Counts a waiting call for a block. Raises Failure."""
+        weight = _weight(key_bytes)
+        if self._waiting_weight + weight > WAITING_MAX:
+            raise refusal(TOO_MANY_REQUESTS)
+        self._check_quota(Kind.WAITING)
+        self.waiting += 1
+        self._waiting_weight += weight
+        try:
+            yield
+        finally:
+            self.waiting -= 1
+            self._waiting_weight -= weight
+
+    def _check_quota(self, kind: str) -> None:
+        settings, namespace = self._settings(), self._namespace
+        if settings is not self._seen:
+            self._seen = settings
+            limits = quotas.quotas(settings).get(namespace, {})
+            used = quotas.reached(settings).get(namespace, {})
+            found = {one: quotas.refusal(namespace, limits, used, (one,)) for one in used}
+            self._reached = {one: refused.text for one, refused in found.items() if refused is not None}
+        if kind in self._reached:
+            note_quota(self._audit, CALLER.get(), self._reached[kind])
+            raise refusal(TOO_MANY_REQUESTS)
+
+
+def _weight(key_bytes: int) -> int:
+    return 1 + key_bytes // KEY_BYTES

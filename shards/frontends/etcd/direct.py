@@ -1,0 +1,276 @@
+"""Answers the most frequent calls, ``Put`` and ``Range``, without a task for each.
+
+A request becomes a call of the caller's client, whose outcome comes back to a function here. The messages are
+read and written by hand. Whatever is not as usual is left to the tasks, see
+:mod:`quorate.shards.frontends.etcd.services.keys`.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from quorate.primitives.errors import Code, Overloaded, TooLarge
+from quorate.primitives.handles.handle import SEQUENTIAL
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.wire import HEAD, PAGE, EtcdFlag, EtcdRange, encode_put, encode_range
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.records import U32, U64
+from quorate.router.session.calls import Call as Asked
+from quorate.router.session.calls import CallKind
+from quorate.router.session.core import SessionCore
+from quorate.shards.frontends.etcd.headers import Headers
+from quorate.shards.frontends.etcd.wire.refusals import is_crowd
+from quorate.shards.frontends.etcd.wire.varints import read_varint, varint
+from quorate.shards.frontends.grpc.calls import Malformed
+from quorate.shards.frontends.grpc.link import FAILED, Link
+from quorate.shards.frontends.grpc.wire.connection import Call
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.runtime.process.faults import ends_node, faults
+
+if TYPE_CHECKING:
+    from quorate.router.client.driver import ClientDriver, Soon
+    from quorate.shards.frontends.grpc.calls import Failure
+
+PUT: Final = b"/etcdserverpb.KV/Put"
+RANGE: Final = b"/etcdserverpb.KV/Range"
+_ENTRY: Final = struct.Struct(HEAD.format + "I")
+"""The numbers of an entry, and the length of its key."""
+
+
+# --- Messages ---------------------------------------------------------------------------------------------
+
+
+def read_put(message: bytes) -> bytes | None:
+    """The transaction for a ``PutRequest`` that has only a key, a value and a lease; else None."""
+    key = value = b""
+    lease, at, end = 0, 0, len(message)
+    while at < end:
+        tag = message[at]
+        number, at = read_varint(message, at + 1)
+        if tag == 0x18:
+            lease = number - (1 << 64) if number >> 63 else number
+            continue
+        start, at = at, at + number
+        if at > end:
+            return None
+        if tag == 0x0A:
+            key = message[start:at]
+        elif tag == 0x12:
+            value = message[start:at]
+        else:
+            return None
+    return encode_put(key, value, lease)
+
+
+_FLAGS: Final = {0x40: EtcdFlag.KEYS_ONLY, 0x48: EtcdFlag.COUNT_ONLY}
+
+
+def read_range(message: bytes) -> tuple[bytes, bool] | None:
+    """The range for a ``RangeRequest`` without limit, order and filters, and whether its answer may be a
+    little old; else None."""
+    key = range_end = b""
+    revision = flags = at = 0
+    is_local = False
+    end = len(message)
+    while at < end:
+        tag = message[at]
+        number, at = read_varint(message, at + 1)
+        if tag == 0x0A or tag == 0x12:
+            start, at = at, at + number
+            if at > end:
+                return None
+            if tag == 0x0A:
+                key = message[start:at]
+            else:
+                range_end = message[start:at]
+        elif tag == 0x20 and number <= INT_MAX:
+            revision = number
+        elif tag == 0x38:
+            is_local = number != 0
+        elif tag in _FLAGS:
+            flags = flags | _FLAGS[tag] if number else flags & ~_FLAGS[tag]
+        else:
+            return None
+    return (encode_range(EtcdRange(key, range_end, revision, 0, flags)), is_local) if key else None
+
+
+def entries_of(page: bytes, at: int) -> list[bytes]:
+    """The entries in a page from ``at`` on, as ``RangeResponse`` has them."""
+    parts: list[bytes] = []
+    end = len(page)
+    while at < end:
+        mod, create, version, lease, size = _ENTRY.unpack_from(page, at)
+        key_at = at + _ENTRY.size
+        value_at = key_at + size + 4
+        at = value_at + U32.unpack_from(page, value_at - 4)[0]
+        entry = [b"\x0a", varint(size), page[key_at : value_at - 4], b"\x10", varint(create), b"\x18",
+                 varint(mod), b"\x20", varint(version)]
+        if at > value_at:
+            entry += (b"\x2a", varint(at - value_at), page[value_at:at])
+        if lease:
+            entry += (b"\x30", varint(lease))
+        data = b"".join(entry)
+        parts += (b"\x12", varint(len(data)), data)
+    return parts
+
+
+# --- Calls ------------------------------------------------------------------------------------------------
+
+
+class _DirectCall:
+    """A call under way."""
+
+    __slots__ = ("asked", "begun_ms", "call", "calls", "link", "message")
+
+    def __init__(self, calls: DirectCalls, link: Link, call: Call, message: bytes, begun_ms: int) -> None:
+        self.calls: Final = calls
+        self.link: Final = link
+        self.call: Final = call
+        self.message: Final = message
+        self.begun_ms: Final = begun_ms
+        self.asked: Asked | None = None
+
+    def answered(self, asked: Asked) -> None:
+        """The cluster has answered."""
+        self.calls.answered(self, asked)
+
+    def cancel(self) -> None:
+        """The client does not want an answer any more."""
+        self.calls.give_up(self)
+
+
+class DirectCalls:
+    """The direct calls of one caller."""
+
+    __slots__ = (
+        "_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun",
+    )
+
+    def __init__(
+        self, driver: ClientDriver, ref: Reference, headers: Headers, soon: Soon,
+        explain: Callable[[Any], Failure],
+        leave: Callable[[Link, Call, bytes, bool], object],
+    ) -> None:
+        """``driver`` is that of the caller's client, and ``ref`` the key space. ``soon`` is ``Waker.soon``.
+        ``explain`` tells what an error is to a client of etcd, and ``leave`` leaves a call to a task."""
+        self._driver: Final = driver
+        self._core: Final[SessionCore] = driver.core
+        self._ref: Final = ref
+        self._headers: Final = headers
+        self._soon: Final = soon
+        self._explain: Final = explain
+        self._leave: Final = leave
+        self._under_way: Final[dict[_DirectCall, None]] = {}
+        """In the order in which they began."""
+        self.begun = 0
+        """How many calls there were."""
+
+    def put(self, link: Link, call: Call, message: bytes) -> bool:
+        """Begins a ``Put``. Returns False if only a task can do it."""
+        try:
+            body = read_put(message)
+        except Malformed:
+            return False
+        if body is None:
+            return False
+        now_ms = self._driver.begin()
+        try:
+            asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
+        except (Overloaded, TooLarge):  # A task waits for its turn, or refuses it.
+            return False
+        self._follow(_DirectCall(self, link, call, message, now_ms), asked)
+        return True
+
+    def range(self, link: Link, call: Call, message: bytes) -> bool:
+        """Begins a ``Range``. Returns False if only a task can do it."""
+        try:
+            found = read_range(message)
+        except Malformed:
+            return False
+        if found is None:
+            return False
+        body, is_local = found
+        now_ms = self._driver.begin()
+        level = SEQUENTIAL if is_local else None
+        try:
+            asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
+        except (Overloaded, TooLarge):
+            return False
+        self._follow(_DirectCall(self, link, call, message, now_ms), asked)
+        return True
+
+    def _follow(self, begun: _DirectCall, asked: Asked) -> None:
+        begun.asked = asked
+        self._driver.follow(asked, begun.answered)
+        begun.call.cancel = begun.cancel
+        self._under_way[begun] = None
+        self.begun += 1
+
+    def give_up(self, begun: _DirectCall) -> None:
+        """Cancels a call, unless it has ended."""
+        asked = begun.asked
+        if self._end_call(begun) and asked is not None:
+            self._driver.give_up(asked)
+
+    def _end_call(self, begun: _DirectCall) -> bool:
+        """Forgets a call. Returns False if it has ended before."""
+        # Both hold functions of the call. So many cycles would keep the garbage collector busy.
+        begun.asked = begun.call.cancel = None
+        return self._under_way.pop(begun, 0) is None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a call is under way."""
+        return bool(self._under_way)
+
+    def end_late(self, begun_by_ms: int, error: Exception) -> None:
+        """Ends the calls that began by then."""
+        failure = self._explain(error)
+        for begun in list(self._under_way):
+            if begun.begun_ms > begun_by_ms:
+                break
+            self.give_up(begun)
+            begun.link.connection.fail(begun.call, failure.code, failure.text)
+            begun.link.flush()
+
+    # --- Answers ------------------------------------------------------------------------------------------
+
+    def answered(self, begun: _DirectCall, asked: Asked) -> None:
+        """Answers a call by what the cluster has answered."""
+        self._end_call(begun)
+        link, call = begun.link, begun.call
+        try:
+            self._answer(begun, asked)
+        except Exception as error:
+            if ends_node(error):
+                raise
+            faults.note(f"the call {call.path.decode('latin-1')}", error)
+            link.connection.fail(call, Status.INTERNAL, FAILED)
+        if not self._soon(link.push):
+            link.flush()
+
+    def _answer(self, begun: _DirectCall, asked: Asked) -> None:
+        link, call, answer = begun.link, begun.call, asked.answer
+        if asked.error is not None and not is_crowd(asked.error):
+            failure = self._explain(asked.error)
+            link.connection.fail(call, failure.code, failure.text)
+            return
+        if asked.error is not None or answer is None or answer.code != Code.OK:
+            self._leave(link, call, begun.message, True)
+            return
+        result = answer.result
+        header = self._headers.encode(U64.unpack_from(result)[0])
+        if asked.kind == CallKind.COMMAND:
+            link.connection.answer(call, b"".join((b"\x0a", varint(len(header)), header)))
+            return
+        count, more = PAGE.unpack_from(result, U64.size)
+        if more:
+            self._leave(link, call, begun.message, True)
+            return
+        parts = [b"\x0a", varint(len(header)), header, *entries_of(result, U64.size + PAGE.size)]
+        if count:
+            parts += (b"\x20", varint(count))
+        link.connection.answer(call, b"".join(parts))

@@ -1,0 +1,102 @@
+"""The ``ResponseHeader`` of a node's answers, and the term in it.
+
+Clients such as Patroni refuse a node whose term is below one that they have seen. So the term must rise with
+each election, and never fall. The Raft term of the key space's group does not do that alone: the key space
+can move to a group with a lower term, and a restored backup begins at term 1. The term is therefore a sum::
+
+    (seconds from 2024 to the last restore << 32) + (moves of the slot << 28) + Raft term
+
+A move outweighs the elections of any group, and each second between two restores outweighs 16 moves.
+The sum fits a signed 64-bit integer until 2092.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.router.slots import slot_of_name
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.etcd.wire.varints import varint
+from quorate.shards.replica.system.machine import RECOVERIES
+from quorate.shards.replica.system.state import ClusterState
+
+_ERA_S: Final = 1_704_067_200
+_RESTORE_SHIFT: Final = 32
+_MOVE_SHIFT: Final = 28
+_FIRST_EPOCH: Final = 1
+
+
+def term_base(state: ClusterState, slot: int) -> int:
+    """The part of the term that counts restores and moves."""
+    restored_s = 0
+    for report in state.settings.get(RECOVERIES, ()):
+        restored_s = max(restored_s + 1, int(report[0]) - _ERA_S)  # A clock may have been set back.
+    moves = max(0, state.shard_map.epoch(slot) - _FIRST_EPOCH)
+    return (restored_s << _RESTORE_SHIFT) + (moves << _MOVE_SHIFT)
+
+
+class Headers:
+    """Encodes the headers for one key space."""
+
+    def __init__(self, engine: Engine, namespace: str, name: str) -> None:
+        self._engine: Final = engine
+        self._namespace: Final = namespace
+        self._name: Final = name
+        self.member: Final = int(engine.node)
+        self.revision = 0
+        """The highest revision that a header has had. The node's replica may not have applied it yet."""
+        self._state: ClusterState | None = None
+        self._group = GroupId(0)
+        self._base = 0
+        self._logged = 0
+        """The Raft term of the last entry in the local replica's log."""
+        self._term = 0
+        self._begin = b""
+        self._end = b""
+
+    def cluster(self) -> int:
+        """The cluster's id. A restore keeps it."""
+        shard_map = self._engine.shard_map
+        return 1 if shard_map is None else int.from_bytes(shard_map.cluster_id[:8], "big") or 1
+
+    def encode(self, revision: int) -> bytes:
+        """An encoded ``ResponseHeader``."""
+        self.term()
+        if revision > self.revision:
+            self.revision = revision
+        if not revision:
+            return self._begin + self._end
+        return b"".join((self._begin, b"\x18", varint(revision), self._end))
+
+    def term(self) -> int:
+        """The highest term that this node knows."""
+        state = self._engine.cluster
+        if state is None:
+            return self._term
+        if state is not self._state:
+            self._follow(state)
+        driver = self._engine.groups.get(self._group)
+        # A replica's own term is no proof that it has the new leader's entries: a candidate raises it, too.
+        if driver is not None and driver.replica.term != self._logged:
+            self._logged = int(driver.log.term(driver.log.last_index()))
+            self.raise_term(self._base + self._logged)
+        return self._term
+
+    def raise_term(self, term: int) -> None:
+        """Notes a term, unless a higher one is known."""
+        if term > self._term:
+            self._term, self._end = term, b"\x20" + varint(term)
+
+    def place(self) -> tuple[GroupId, int]:
+        """The key space's group, and the number to add to that group's Raft term."""
+        self.term()
+        return self._group, self._base
+
+    def _follow(self, state: ClusterState) -> None:
+        shard_map = state.shard_map
+        slot = slot_of_name(shard_map.salt, self._namespace, self._name)
+        self._state, self._group, self._logged = state, shard_map.group(slot), 0
+        self._base = term_base(state, slot)
+        self.raise_term(self._base + 1)  # Clients ignore the term 0.
+        self._begin = b"\x08" + varint(self.cluster()) + b"\x10" + varint(self.member)

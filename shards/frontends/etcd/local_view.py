@@ -1,0 +1,156 @@
+"""What a node knows of a key space without asking other nodes: what its own replica has applied.
+
+A node without a voting replica of the key space's group knows what the group's leader has told it last.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.reference import Reference, Resolved
+from quorate.primitives.host.catalog import decode_found, lookup_query
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.types.etcd.machine import EtcdMachine, QueryOp
+from quorate.primitives.types.etcd.machine_alarms import decode_alarms
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import U64, Query, Read, decode_answer
+from quorate.router.slots import slot_of_name
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.etcd.headers import Headers
+from quorate.shards.frontends.etcd.space import FIRST, NAME, KeySpace
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.replica.group.group_driver import GroupDriver
+
+ASK_S: Final = 1.0
+"""A leader that takes longer to answer a node without a replica counts as absent."""
+
+
+class Known(NamedTuple):
+    """The state of a key space. It may be out of date."""
+
+    revision: int = FIRST
+    oldest: int = 0
+    """The oldest revision that can be read; 0: any."""
+    alarms: tuple[tuple[int, int], ...] = ()
+    """The member and the kind of each."""
+
+
+class LocalView:
+    """The key space of a namespace, as this node knows it."""
+
+    def __init__(self, engine: Engine, namespace: str) -> None:
+        self._engine: Final = engine
+        self._namespace: Final = namespace
+        self.headers: Final = Headers(engine, namespace, NAME)
+        self._slot: SlotId | None = None
+        self._known = Known()
+        self._has_answered = False
+        """Whether a leader has answered the last :meth:`ask`."""
+
+    # --- The group ------------------------------------------------------------------------------------
+
+    def _group(self) -> GroupId | None:
+        shard_map = self._engine.shard_map
+        if shard_map is None:
+            return None
+        if self._slot is None:
+            self._slot = slot_of_name(shard_map.salt, self._namespace, NAME)
+        return GroupId(shard_map.group(self._slot))
+
+    @property
+    def driver(self) -> GroupDriver | None:
+        """This node's replica of the key space's group, if it has one that votes."""
+        group = self._group()
+        driver = None if group is None else self._engine.groups.get(group)
+        return driver if driver is not None and driver.replica.is_voter and not driver.is_halted else None
+
+    def patience(self) -> float:
+        """The factor for time limits, by the election timeout."""
+        return self._engine.timing.patience
+
+    def leader(self) -> NodeId:
+        """The node that leads the group; 0 if this node has not heard one lately."""
+        driver = self.driver
+        if driver is not None:
+            return NodeId(driver.leader_node or 0) if driver.replica.has_leader else NodeId(0)
+        group = self._group()
+        if group is None or not self._has_answered:
+            return NodeId(0)
+        return NodeId(self._engine.routing.next_node(group) or 0)
+
+    @property
+    def has_alarms(self) -> bool:
+        """Whether the cluster's level has alarms."""
+        cluster = self._engine.cluster
+        return cluster is not None and cluster.level >= LEVEL_OF_LARGE_KEY_SPACES
+
+    async def ask(self, space: KeySpace) -> None:
+        """Asks the group's leader, for a node without a replica."""
+        has_answered = False
+        with trio.move_on_after(ASK_S * self.patience()):
+            try:
+                state = await space.state()
+                answer = await space.query(QueryOp.ALARMS, []) if self.has_alarms else None
+                alarms = () if answer is None else decode_alarms(answer.result[U64.size :])
+                self._known, has_answered = Known(state.revision, state.oldest, tuple(alarms)), True
+                group, base = self.headers.place()
+                self.headers.raise_term(base + await space.raft_term(group))
+            except Failure:
+                pass  # That is the news: no leader serves the key space.
+        self._has_answered = has_answered
+
+    # --- The replica's state --------------------------------------------------------------------------
+
+    def known(self) -> Known:
+        """The latest state that this node has."""
+        found = self._find()
+        if found is not None:
+            state, alarms = self._query(found, QueryOp.STATE), self._query(found, QueryOp.ALARMS)
+            if state is not None and alarms is not None:
+                revision, oldest = U64.unpack_from(state)[0], U64.unpack_from(state, U64.size)[0]
+                self._known = Known(revision, oldest, tuple(decode_alarms(alarms[U64.size :])))
+        return self._known
+
+    def revision(self) -> int:
+        """The latest revision that this node has applied, or has sent to a client. A follower passes on the
+        leader's answer to a put before it applies the put."""
+        return max(self.known().revision, self.headers.revision)
+
+    def resolve(self, ref: Reference) -> bool:
+        """Tells a client which primitive the key space is, so that it needs no leader to look the name up.
+        Returns whether the replica here has the key space."""
+        found = self._find()
+        if found is not None:
+            ref.primitive, ref.spread, ref.last = found.primitive, found.spread, found
+        return found is not None
+
+    def _find(self) -> Resolved | None:
+        shard_map, driver = self._engine.shard_map, self.driver
+        if shard_map is None or driver is None or self._slot is None:
+            return None
+        result = self._answer(lookup_query(self._slot, shard_map.epoch(self._slot), self._namespace, NAME))
+        if result is None:
+            return None
+        found = decode_found(result)
+        if found.type != EtcdMachine.TYPE or found.deleting:
+            return None
+        return Resolved(PrimitiveId(self._slot, found.revision), found.partitions, found.config)
+
+    def _query(self, found: Resolved, op: int) -> bytes | None:
+        shard_map, slot = self._engine.shard_map, found.primitive.slot
+        epoch = 0 if shard_map is None else shard_map.epoch(slot)
+        return self._answer(
+            Query(slot, epoch, found.primitive, 0, EtcdMachine.TYPE, op, Read.SEQUENTIAL, 0, [], b"")
+        )
+
+    def _answer(self, query: Query) -> bytes | None:
+        driver = self.driver
+        if driver is None or self._engine.writer.is_stalled:  # Then nothing may be read from the store.
+            return None
+        answer = decode_answer(driver.applier.query(query))
+        if answer.code == Code.CONDITION:  # The name is unknown: a key space that was deleted has no alarms.
+            self._known = Known()
+        return answer.result if answer.code == Code.OK else None

@@ -1,0 +1,131 @@
+"""Asks the gate about the callers of the etcd API, and puts its denials into etcd's words.
+
+The engine checks each command and query itself. But to a user without any right, a key space looks as if it
+had no keys, where etcd refuses. And the events of all watches come from one watch of the node. So each call
+and stream here needs the right to read.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import trio
+
+from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.guard import Subject
+from quorate.shards.engine.access.standing import Cause, Denial, needs_user
+from quorate.shards.frontends.etcd.space import NAME, REQUEST_S
+from quorate.shards.frontends.etcd.wire.refusals import (
+    AUTH_FAILED,
+    AUTH_NOT_ENABLED,
+    BAD_TOKEN,
+    PERMISSION_DENIED,
+    TIMED_OUT,
+    refusal,
+)
+from quorate.shards.frontends.gate.gate import Denied, Gate, Need
+from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.replica.system.access import Right
+
+NO_USER: Final = "etcdserver: user name is empty"
+LOG_IN: Final = "etcdserver: access control was switched on: log in and call again"
+BACKUP: Final = Need("backup", Right.ADMIN)
+_TEXTS: Final = {Cause.ANONYMOUS: NO_USER, Cause.TOKEN: BAD_TOKEN, Cause.NO_NEWS: TIMED_OUT}
+
+
+def translated(denial: Denial) -> Failure:
+    """A denial in the words that etcd's clients compare."""
+    return refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
+
+
+class Logins:
+    """The callers of one address. Its methods raise Failure."""
+
+    def __init__(self, gate: Gate, namespace: str) -> None:
+        self._gate: Final = gate
+        scope = "the key space" + (f" of the namespace {namespace!r}" if namespace else "")
+        self.reading: Final = Need("etcd call", Right.READ, Subject(namespace, EtcdMachine.TYPE, NAME), scope)
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
+
+    def are_needed(self, peer: Peer) -> bool:
+        """Whether a caller has to log in: access control is on, or its token replaces a certificate."""
+        return needs_user(self._gate.access(), peer.caller)
+
+    def reader(self, peer: Peer) -> Caller | None:
+        """The caller, if the gate can tell at once that it may read."""
+        caller = self._known(peer)
+        return caller if caller is not None and self.may_read(caller) else None
+
+    def _known(self, peer: Peer) -> Caller | None:
+        # Clients keep sending the token of a login after access control is off, so then none is refused. A
+        # valid one still counts, so that its calls go on when access control is switched on.
+        is_optional = not self.are_needed(peer)
+        if is_optional and not peer.token:
+            return peer.caller
+        found = self._gate.look(peer.caller, peer.token, needs_news=not is_optional)
+        return found if isinstance(found, Caller) else peer.caller if is_optional else None
+
+    def may_read(self, caller: Caller) -> bool:
+        """Whether an identified caller may read the key space now."""
+        return self._gate.denial(caller, self.reading) is None
+
+    async def caller(
+        self, peer: Peer, need: Need, *, is_stream: bool = False, is_local: bool = False
+    ) -> Caller:
+        """The caller, which must have a right. A stream outlasts any outage. ``is_local``: the call needs no
+        other node, so the users that this node knows will do."""
+        caller = self._known(peer)
+        due_s = math.inf if is_stream else trio.current_time() + (0 if is_local else REQUEST_S)
+        while caller is None:
+            try:
+                caller = await self._gate.identify(peer.caller, peer.token, needs_news=not is_local)
+            except Denied as denied:
+                if denied.denial.cause != Cause.NO_NEWS or trio.current_time() >= due_s:
+                    raise self._failure(denied) from None
+        try:
+            self._gate.require(caller, need)
+        except Denied as denied:
+            raise self._failure(denied) from None
+        return caller
+
+    async def log_in(self, peer: Peer, name: str, password: str) -> Caller:
+        """The user whose token the password is."""
+        if not self.are_needed(peer):
+            raise refusal(AUTH_NOT_ENABLED)
+        found = await self._gate.decide(peer.caller, password, needs_news=False)
+        if isinstance(found, Caller) and found.token and found.user == name:
+            return found
+        if isinstance(found, Denial) and found.cause == Cause.NO_NEWS:
+            raise translated(found)
+        # A name that is no user's may be a secret that was typed in the wrong place.
+        named = peer.caller._replace(user=name) if name in self._gate.access().users else peer.caller
+        self._gate.refuse(named, Denial(Cause.TOKEN, AUTH_FAILED))
+        self.unauthenticated_calls += 1
+        raise refusal(AUTH_FAILED)
+
+    @contextmanager
+    def kept(self, caller: Caller, need: Need) -> Iterator[None]:
+        """The block of a stream or a wait. It ends when the caller loses the right."""
+        try:
+            with self._gate.kept(caller, need):
+                yield
+        except Denied as denied:
+            if denied.denial.cause == Cause.ANONYMOUS:  # Clients retry after this status, and then log in.
+                raise Failure(Status.UNAVAILABLE, LOG_IN) from None
+            raise translated(denied.denial) from None
+
+    def explained(self, caller: Caller, failure: Failure) -> Failure:
+        """The failure of a call, with the true reason if the caller is no longer served. The engine only
+        says that the call is not permitted, and clients log in again only if they learn why."""
+        denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
+        return translated(denial) if denial is not None else failure
+
+    def _failure(self, denied: Denied) -> Failure:
+        self.unauthenticated_calls += denied.denial.cause in (Cause.ANONYMOUS, Cause.TOKEN)
+        return translated(denied.denial)

@@ -1,0 +1,209 @@
+"""Follows the keys below the name of a lock or an election, for the calls that wait for them.
+
+The keys are read once, and then kept up to date by the feed. So the cost of a long queue is linear.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import OrderedDict
+from functools import partial
+from itertools import count
+from typing import Final
+
+import trio
+
+from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdFlag, EtcdRange
+from quorate.shards.frontends.etcd.space import FIRST, KeySpace
+from quorate.shards.frontends.etcd.watching.changes import Batch
+from quorate.shards.frontends.etcd.watching.cursors import Follower
+from quorate.shards.frontends.etcd.watching.feed import Feed, patiently
+from quorate.shards.frontends.etcd.wire.messages import encode
+from quorate.shards.frontends.etcd.wire.translation import encode_entry
+from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
+
+
+def below(name: bytes) -> tuple[bytes, bytes]:
+    """The range of the keys below a name."""
+    return name + b"/", name + b"0"  # which follows the slash
+
+
+def created_at(entry: EtcdEntry) -> int:
+    """What orders the candidates."""
+    return entry.create_revision
+
+
+class _Candidates(Follower):
+    """The entries below a name, oldest first."""
+
+    def __init__(self, name: bytes, feed: Feed) -> None:
+        super().__init__(*below(name), 0)
+        self._feed: Final = feed
+        self._entries: OrderedDict[bytes, EtcdEntry] = OrderedDict()
+        self._revision = 0
+        """The revision whose entries these are; 0: they have to be read."""
+
+    @property
+    def _first(self) -> EtcdEntry | None:
+        return next(iter(self._entries.values()), None)
+
+    async def _read(self, space: KeySpace, flags: int = 0) -> None:
+        found = await patiently(partial(space.range, EtcdRange(self.start, self.end, flags=flags)))
+        self._feed.leave(self)
+        entries = sorted(found.page.entries, key=created_at)
+        self._entries = OrderedDict((entry.key, entry) for entry in entries)
+        self._revision = found.revision
+        self.following = found.revision + 1
+
+    def _follow(self) -> None:
+        if self.cursor is None:
+            self._feed.begin(self._revision)
+            self._feed.follow(self)
+
+    def _apply(self, batch: Batch) -> None:
+        for entry, is_removed, _ in batch.changes:
+            if is_removed:
+                self._entries.pop(entry.key, None)
+            else:
+                self._entries[entry.key] = entry
+        self._revision = batch.revision
+
+
+class _Line(_Candidates):
+    """The calls at this node that wait for one name. Only the first one is woken. It wakes the next."""
+
+    def __init__(self, name: bytes, feed: Feed) -> None:
+        super().__init__(name, feed)
+        self.calls = 0
+        self._reading: Final = trio.Lock()
+        self._waiting: Final[list[tuple[int, int, trio.lowlevel.ParkingLot]]] = []
+        """In order: the revision that created the caller's key, a serial number, and where it waits."""
+        self._serial: Final = count()
+        self._deleted = 0
+        """The callers' keys up to this revision were in a key space that is deleted."""
+
+    def take(self, batch: Batch) -> bool:
+        """Notes candidates that came or left."""
+        self._apply(batch)
+        self._wake()
+        return True
+
+    def lost(self, oldest: int) -> None:
+        """Has the first caller read the candidates again."""
+        self._revision = 0
+        self._wake()
+
+    def _is_turn(self, created: int) -> bool:
+        if created <= self._deleted:
+            return True
+        first = self._first
+        return self._revision >= created and (first is None or first.create_revision >= created)
+
+    def _wake(self) -> None:
+        if self._waiting:
+            created, _, lot = self._waiting[0]
+            if not self._revision or self._is_turn(created):
+                lot.unpark()
+
+    async def _know(self, space: KeySpace, created: int) -> None:
+        """Reads the candidates, unless the feed tells them."""
+        async with self._reading:
+            if self.cursor is None and self._revision < created:
+                newest = max(created, self._waiting[-1][0] if self._waiting else 0)
+                await self._read(space, EtcdFlag.KEYS_ONLY)
+                if self._revision == FIRST:
+                    self._deleted = max(self._deleted, newest)
+                if self._waiting:
+                    self._follow()
+                    self._wake()
+
+    async def wait(self, space: KeySpace, created: int) -> None:
+        """See :meth:`Lines.wait`."""
+        await self._know(space, created)
+        if self._is_turn(created):
+            return
+        with self._feed.source.needed(), self._feed.crowd.waiter(len(self.start)):
+            lot = trio.lowlevel.ParkingLot()
+            waiter = created, next(self._serial), lot
+            insort(self._waiting, waiter)
+            try:
+                while not self._is_turn(created):
+                    if self._revision:
+                        self._follow()
+                        await lot.park()
+                    else:
+                        await self._know(space, created)
+            finally:
+                del self._waiting[bisect_left(self._waiting, waiter[:2])]
+                self._wake()
+
+
+class Lines:
+    """The calls at this node that wait for locks and leaderships of one key space."""
+
+    def __init__(self, feed: Feed) -> None:
+        self.feed: Final = feed
+        self._lines: Final[dict[bytes, _Line]] = {}
+
+    async def wait(self, space: KeySpace, name: bytes, created: int) -> None:
+        """Waits until no key below the name is older than the revision ``created``, also while the cluster
+        has no leader. The caller's own key may be gone by then. Raises Failure if too many calls wait, if
+        this node cannot get events, or if the caller, who uses ``space``, may not read."""
+        line = self._lines.get(name)
+        if line is None:
+            line = self._lines[name] = _Line(name, self.feed)
+        line.calls += 1
+        try:
+            await line.wait(space, created)
+        finally:
+            line.calls -= 1
+            if not line.calls:
+                del self._lines[name]
+                self.feed.leave(line)
+
+
+class Observer(_Candidates):
+    """Sends the leader of an election to a client, and each later one, or what it proclaims."""
+
+    def __init__(self, name: bytes, feed: Feed, exchange: Exchange) -> None:
+        super().__init__(name, feed)
+        self._exchange: Final = exchange
+        self._told: tuple[bytes, int] | None = None
+        self._following: Final = trio.lowlevel.ParkingLot()
+
+    def take(self, batch: Batch) -> bool:
+        """Tells the client what has changed, if it has read enough of the earlier answers."""
+        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
+            self._following.unpark()
+            return False
+        self._apply(batch)
+        self._tell()
+        return True
+
+    def lost(self, oldest: int) -> None:
+        """Goes on with the present leader."""
+        self._revision = 0
+        self._following.unpark()
+
+    def _tell(self) -> None:
+        leader = self._first
+        if leader is not None and (leader.key, leader.mod_revision) != self._told:
+            self._told = leader.key, leader.mod_revision
+            answer = {"header": self._feed.space.header(self._revision), "kv": encode_entry(leader)}
+            self._exchange.send(encode("LeaderResponse", answer))
+
+    async def run(self, space: KeySpace) -> None:
+        """Serves the client until cancelled. Raises Failure like :meth:`Lines.wait`."""
+        self._feed.crowd.add_watch(len(self.start))
+        try:
+            with self._feed.source.needed():
+                while True:
+                    if not self._revision:
+                        await self._read(space)
+                        self._tell()
+                    self._follow()
+                    await self._following.park()
+                    await self._exchange.drained()
+        finally:
+            self._feed.leave(self)
+            self._feed.crowd.remove_watch(len(self.start))

@@ -1,0 +1,119 @@
+"""etcd's services Cluster and Maintenance: what clients ask about the nodes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import Final
+from zlib import crc32
+
+import trio
+
+from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdRange, Refusal
+from quorate.shards.frontends.etcd.leaders import NO_LEADER
+from quorate.shards.frontends.etcd.local_view import LocalView
+from quorate.shards.frontends.etcd.services.alarms import Alarms
+from quorate.shards.frontends.etcd.space import KeySpace
+from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode
+from quorate.shards.frontends.etcd.wire.refusals import refusal
+from quorate.shards.frontends.etcd.wire.translation import encode_entry
+from quorate.shards.frontends.monitoring.measured import MeasuredNode
+from quorate.shards.replica.system.node_labels import service_of
+from quorate.shards.storage.database.ports import etcd_service
+
+VERSION: Final = "3.5.17"
+"""The release of etcd whose interface this is. Programs decide by it what they use."""
+SIZE_S: Final = 1.0
+"""The store is measured at most this often."""
+SERVICE: Final = "etcd"
+"""The name under which nodes tell each other where they serve etcd's clients."""
+
+
+def service_name(namespace: str) -> str:
+    """The same for the key space of a namespace."""
+    return f"{SERVICE}/{namespace}" if namespace else SERVICE
+
+
+class Cluster:
+    """What the node knows of the cluster, for clients of one key space."""
+
+    def __init__(self, node: MeasuredNode, namespace: str, view: LocalView, alarms: Alarms) -> None:
+        self._node: Final = node
+        self._namespace: Final = namespace
+        self._view: Final = view
+        self._alarms: Final = alarms
+        self._size = -math.inf, 0
+        """When the store was measured, and its size."""
+
+    # --- Cluster --------------------------------------------------------------------------------------
+
+    def members(self, *, uses_tls: bool) -> Iterator[Fields]:
+        """The members of ``MemberListResponse``. Clients take their endpoints from it. So while TLS is being
+        switched on, a client that asks without TLS must get addresses without."""
+        scheme = "https" if uses_tls else "http"
+        state = self._node.engine.cluster
+        if state is None:
+            return
+        database = self._node.database
+        for number, info in sorted(state.shard_map.nodes.items()):
+            address = service_of(state.members[number].labels, service_name(self._namespace))
+            yield {
+                "ID": int(number), "name": info.name if database is None else database.name,
+                "peerURLs": [f"{scheme}://{info.peer_address}"],
+                "clientURLs": [f"{scheme}://{address}"] if address else [],
+            }
+        # Clients that take their endpoints from this list need the standbys.
+        standbys: dict[str, str] = {}
+        if database is not None:
+            standbys.update(database.others(etcd_service(self._namespace)))
+            standbys.update(database.others(etcd_service(self._namespace, is_advertised=True)))
+        for name, address in standbys.items():
+            url = f"{scheme}://{address}"
+            yield {"ID": 1 << 32 | crc32(name.encode()), "name": name, "peerURLs": [url], "clientURLs": [url]}
+
+    # --- Maintenance ----------------------------------------------------------------------------------
+
+    def stored_bytes(self) -> int:
+        """The size of the node's whole store."""
+        now_s = trio.current_time()
+        if now_s >= self._size[0] + SIZE_S:
+            self._size = now_s, self._node.stored_bytes()
+        return self._size[1]
+
+    def status(self) -> Fields:
+        """The fields of ``StatusResponse``, but for its header."""
+        driver, leader, size = self._view.driver, self._view.leader(), self.stored_bytes()
+        applied = 0 if driver is None else int(driver.applying.applied)
+        return {
+            "version": VERSION, "dbSize": size, "dbSizeInUse": size, "leader": int(leader),
+            "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
+            "raftAppliedIndex": applied, "raftTerm": self._view.headers.term(),
+            "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
+        }
+
+    async def defragment(self, space: KeySpace, request: Message) -> Fields:
+        """``Defragment``: there is nothing to do, since the store does it all the time."""
+        return {"header": space.header(0)}
+
+    async def hash_of_keys(self, space: KeySpace, request: Message) -> Fields:
+        """``HashKV``: equal at all nodes for the same revision. Without a leader, the node reads its own."""
+        is_local = not self._view.leader()
+        state = await space.state(is_local=is_local)
+        revision = request.revision or state.revision
+        if revision > state.revision:
+            raise refusal(Refusal.FUTURE)
+        value = crc32(max(0, revision).to_bytes(8, "big"))
+
+        def add(entries: tuple[EtcdEntry, ...]) -> None:
+            nonlocal value
+            value = crc32(b"".join(map(encode_entry, entries)), value)
+
+        if revision > 0:  # As in etcd, a negative revision has no keys.
+            everything = EtcdRange(b"\x00", b"\x00", revision)
+            await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
+        return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest or -1}
+
+    async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
+        """``Hash``"""
+        answer = await self.hash_of_keys(space, decode("HashKVRequest", b""))
+        return {"header": answer["header"], "hash": answer["hash"]}

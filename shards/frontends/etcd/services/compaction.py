@@ -1,0 +1,146 @@
+"""Compacts a key space by itself, by the age of its revisions or by their number.
+
+Every node works out what is due. The leader of the key space's group sends the command that a client would.
+Another node does so only if the leader has not, since that one may have no port for etcd.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable
+from hashlib import sha256
+from pathlib import Path
+from typing import Final, Protocol
+
+import trio
+
+from quorate.primitives.types.etcd.machine import Op
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.etcd.local_view import Known
+from quorate.shards.frontends.etcd.space import FIRST, KeySpace
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.logs import log
+from quorate.shards.runtime.process.config import EtcdSettings
+
+COUNT_S: Final = 2.0
+"""How often revisions are counted."""
+AGE_S_MIN: Final = 0.1
+AGE_S_MAX: Final = 60.0
+"""Ages are looked at ten times within the time to keep, at intervals between these two."""
+_MARKS: Final = 10
+_LOOKS_OF_OTHERS: Final = 4
+"""A node that does not lead compacts what has been due for so many looks."""
+
+
+class Policy(Protocol):
+    """Decides which revisions to keep."""
+
+    @property
+    def look_s(self) -> float:
+        """The time between two calls of :meth:`due`."""
+
+    async def due(self, revision: int) -> int:
+        """The oldest revision to keep, if ``revision`` is the present one; 0: all."""
+
+
+class ByNumber:
+    """Keeps a number of revisions before the latest."""
+
+    def __init__(self, kept: int) -> None:
+        self.look_s: Final = COUNT_S
+        self._kept: Final = kept
+        self._seen = 0
+
+    async def due(self, revision: int) -> int:
+        """Counts from the revision of the last look, so that a burst of writes cannot overtake a reader."""
+        seen, self._seen = self._seen, revision
+        return max(0, seen - self._kept)
+
+
+class ByAge:
+    """Keeps every revision that was the present one within some time.
+
+    A file has the ages of a few revisions, for the node's next start. Only the time counts in which the node
+    runs, so no wrong clock makes it compact early."""
+
+    def __init__(self, kept_s: float, file: Path, cluster: int) -> None:
+        self.look_s: Final = min(max(kept_s / _MARKS, AGE_S_MIN), AGE_S_MAX)
+        self._kept_s: Final = kept_s
+        self._file: Final = file
+        self._cluster: Final = cluster
+        self._marks: Final = deque(self._read())
+        """Revisions with a time by which they had taken effect, the oldest first."""
+        self._due = 0
+        self._is_failing = False
+
+    async def due(self, revision: int) -> int:
+        """See :meth:`Policy.due`."""
+        now_s, marks = trio.current_time(), self._marks
+        if revision > (marks[-1][0] if marks else self._due) and (
+            not marks or now_s >= marks[-1][1] + self._kept_s / _MARKS
+        ):
+            marks.append((revision, now_s))
+        if marks:
+            while marks and now_s >= marks[0][1] + self._kept_s:
+                self._due = marks.popleft()[0]
+            ages = [(self._due, self._kept_s), *((number, now_s - at_s) for number, at_s in marks)]
+            await self._save(json.dumps({"cluster": self._cluster, "ages": ages}))
+        return self._due
+
+    def _read(self) -> list[tuple[int, float]]:
+        now_s = trio.current_time()
+        try:
+            saved = json.loads(self._file.read_text())
+            ages = saved["ages"] if saved["cluster"] == self._cluster else ()
+            return [(int(revision), now_s - float(age_s)) for revision, age_s in ages]
+        except FileNotFoundError:
+            return []
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            log.warning(f"{self._file} cannot be read ({error}), so ages of revisions count from now")
+            return []
+
+    async def _save(self, text: str) -> None:
+        try:
+            await trio.to_thread.run_sync(self._write, text)
+        except OSError as error:
+            if not self._is_failing:
+                log.warning(f"{self._file} cannot be written ({error}), so a restart delays compaction")
+            self._is_failing = True
+        else:
+            self._is_failing = False
+
+    def _write(self, text: str) -> None:
+        new = self._file.with_name(f"{self._file.name}.new")
+        new.write_text(text)
+        new.replace(self._file)
+
+
+def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) -> Policy | None:
+    """What the settings ask for; None if only clients compact. ``data``: the node's directory."""
+    if settings.compact_after_s is not None:
+        name = sha256(namespace.encode()).hexdigest()[:16]
+        return ByAge(settings.compact_after_s, data / f".etcd-ages-{name}", cluster)
+    return None if settings.compact_revisions is None else ByNumber(settings.compact_revisions)
+
+
+async def compact_regularly(
+    space: KeySpace, policy: Policy, known: Callable[[], Known], leads: Callable[[], bool]
+) -> None:
+    """Compacts what is due, until cancelled. ``leads``: whether this node leads the key space's group."""
+    due: deque[int] = deque([0] * _LOOKS_OF_OTHERS, maxlen=_LOOKS_OF_OTHERS)
+    refused = ""
+    while True:
+        state = known()
+        due.append(await policy.due(state.revision))
+        revision = due[-1] if leads() else due[0]
+        if max(state.oldest, FIRST) < revision <= state.revision:
+            try:
+                await space.command(Op.COMPACT, [revision])
+            except Failure as failure:
+                if failure.text not in (refused, Refusal.COMPACTED):  # Else another one was faster.
+                    refused = failure.text
+                    log.warning("automatic compaction failed, and will be tried again", reason=refused)
+            else:
+                refused = ""
+        await trio.sleep(policy.look_s)

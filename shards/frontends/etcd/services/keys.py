@@ -1,0 +1,113 @@
+"""etcd's service KV: keys, transactions and compactions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from quorate.primitives.types.etcd.handle_sorting import SortedRange
+from quorate.primitives.types.etcd.machine import Op
+from quorate.primitives.types.etcd.wire import EtcdOutcome, EtcdTransaction, Refusal
+from quorate.primitives.wire.records import U64
+from quorate.shards.frontends.etcd.services.leases import has_lease
+from quorate.shards.frontends.etcd.space import KeySpace
+from quorate.shards.frontends.etcd.wire.answers import Answer
+from quorate.shards.frontends.etcd.wire.messages import Fields, Message
+from quorate.shards.frontends.etcd.wire.refusals import refusal
+from quorate.shards.frontends.etcd.wire.translation import (
+    count_steps,
+    delete_of,
+    has_negative_revision,
+    is_compacted,
+    is_serializable,
+    put_of,
+    read_of,
+    transaction_of,
+)
+from quorate.shards.frontends.grpc.calls import Failure
+
+
+async def read_range(space: KeySpace, request: Message) -> bytes:
+    """``Range``"""
+    if not request.key:
+        raise refusal(Refusal.EMPTY_KEY)
+    asked = read_of(request)
+    read = space.sorted if isinstance(asked, SortedRange) else space.range
+    found = await read(asked, is_local=request.serializable)
+    answer = Answer()
+    return await answer.joined(await answer.range(space.header(found.revision), request, found.page))
+
+
+async def put(space: KeySpace, request: Message) -> bytes:
+    """``Put``"""
+    try:
+        revision, outcome = await space.transact(EtcdTransaction(then=(put_of(request),)))
+    except Failure as failure:
+        # Of a put alone etcd judges the lease first, and in a transaction the key.
+        if failure.text == Refusal.KEY_NOT_FOUND and not await has_lease(space, request.lease):
+            raise refusal(Refusal.LEASE_NOT_FOUND) from None
+        raise
+    return b"".join(await Answer().put(space.header(revision), outcome.results[0]))
+
+
+async def delete_range(space: KeySpace, request: Message) -> bytes:
+    """``DeleteRange``"""
+    revision, outcome = await space.transact(EtcdTransaction(then=(delete_of(request),)))
+    answer = Answer()
+    return await answer.joined(await answer.delete(space.header(revision), outcome.results[0]))
+
+
+async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
+    """``Txn``. ``width_max`` is etcd's ``--max-txn-ops``."""
+    count_steps(request, width_max)
+    if has_negative_revision(request):
+        revision, outcome = await _transact_negative(space, request)
+    else:
+        revision, outcome = await space.transact(transaction_of(request), is_local=is_serializable(request))
+    answer = Answer()
+    return await answer.joined(await answer.transaction(space.header(revision), revision, request, outcome))
+
+
+async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, EtcdOutcome]:
+    """Runs a transaction that names a negative revision, which log entries cannot express."""
+    is_local = is_serializable(request)
+    oldest = (await space.state(is_local=is_local)).oldest
+    transaction = transaction_of(request, oldest)
+    try:
+        return await space.transact(transaction, is_local=is_local)
+    except Failure as failure:
+        if failure.text != Refusal.FUTURE:
+            raise
+    # The first range that cannot be read decides the error, so the branches that ran have to be known.
+    present, outcome = await space.transact(_only_checks(transaction), is_local=is_local)
+    for revision in _revisions_read(request, outcome):
+        if is_compacted(revision, oldest) or 0 < revision < oldest:
+            raise refusal(Refusal.COMPACTED)
+        if revision > present:
+            break
+    raise refusal(Refusal.FUTURE)
+
+
+def _only_checks(transaction: EtcdTransaction) -> EtcdTransaction:
+    then, otherwise = (
+        tuple(_only_checks(step) for step in steps if isinstance(step, EtcdTransaction))
+        for steps in (transaction.then, transaction.otherwise)
+    )
+    return EtcdTransaction(transaction.checks, then, otherwise)
+
+
+def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
+    """The revisions of the ranges that run, in order. ``outcome`` is that of :func:`_only_checks`."""
+    within = iter(outcome.results)
+    for operation in request.success if outcome.held else request.failure:
+        if operation.HasField("request_txn"):
+            yield from _revisions_read(operation.request_txn, next(within))
+        elif operation.HasField("request_range"):
+            yield operation.request_range.revision
+
+
+async def compact(space: KeySpace, request: Message) -> Fields:
+    """``Compact``"""
+    if request.revision < 0:
+        raise refusal(Refusal.COMPACTED)
+    answer = await space.command(Op.COMPACT, [request.revision])
+    return {"header": space.header(U64.unpack_from(answer.result)[0])}

@@ -1,0 +1,86 @@
+"""etcd's service Lease, but for its renewals: see ``renewals``."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
+from quorate.primitives.types.etcd.handle_reading import read_lease_keys, read_leases
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_leases import TTL_S_MAX
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.primitives.wire.limits import ELECTION_MS, INT_MAX
+from quorate.primitives.wire.records import U64
+from quorate.router.session.settings import shortest_timeout_ms
+from quorate.shards.frontends.etcd.space import KeySpace
+from quorate.shards.frontends.etcd.wire.messages import Fields, Message, encode
+from quorate.shards.frontends.etcd.wire.refusals import refusal
+
+TTL_S_MIN: Final = 2
+"""What etcd grants at least, with its usual settings."""
+_ENCODED_MAX: Final = 2000
+"""Leases that a listing encodes before other tasks get their turn."""
+
+
+async def grant(space: KeySpace, request: Message, random: Random, election_ms: int = ELECTION_MS) -> Fields:
+    """``LeaseGrant``. A lease lives at least as long as the shortest session at that election timeout."""
+    if request.TTL > TTL_S_MAX:
+        raise refusal(Refusal.TTL_TOO_LARGE)
+    ttl_s = max(TTL_S_MIN, -(-shortest_timeout_ms(election_ms) // 1000), request.TTL)
+    while True:
+        lease = request.ID or random.randint(1, INT_MAX)
+        answer = await grant_etcd_lease(space.command, space.query, lease, ttl_s)
+        if answer.code == Code.OK:
+            return {"header": space.header(U64.unpack_from(answer.result)[0]), "ID": lease, "TTL": ttl_s}
+        if request.ID:
+            raise refusal(Refusal.LEASE_EXISTS)
+
+
+async def revoke(space: KeySpace, request: Message) -> Fields:
+    """``LeaseRevoke``: returns when all entries of the lease are removed, also if it had ended."""
+    if not request.ID:
+        raise refusal(Refusal.LEASE_NOT_FOUND)
+    answer = await space.command(Op.REVOKE, [request.ID])
+    if is_whole(answer):
+        return {"header": space.header(U64.unpack_from(answer.result)[0])}
+    await wait_for_etcd_lease(space.query, request.ID)
+    if answer.code != Code.OK:
+        raise refusal(Refusal.LEASE_NOT_FOUND)
+    return {"header": space.header((await space.state()).revision)}
+
+
+async def has_lease(space: KeySpace, lease: int) -> bool:
+    """Whether a lease exists; 0 stands for none."""
+    answer = await space.query(QueryOp.LEASE, [lease]) if lease else None
+    return not lease or (answer is not None and answer.code == Code.OK)
+
+
+async def time_to_live(space: KeySpace, request: Message) -> Fields:
+    """``LeaseTimeToLive``"""
+    lease: int = request.ID
+    state = await space.state()
+    answer = await space.query(QueryOp.LEASE, [lease]) if lease else None
+    if answer is None or answer.code != Code.OK:
+        return {"header": space.header(state.revision), "ID": lease, "TTL": -1}
+    granted_s, left_s = (int.from_bytes(answer.result[at : at + 8], "big", signed=True) for at in (0, 8))
+    found: Fields = {
+        "header": space.header(state.revision), "ID": lease, "TTL": left_s, "grantedTTL": granted_s,
+    }
+    if request.keys:
+        found["keys"] = await read_lease_keys(space.query, lease)
+    return found
+
+
+async def leases(space: KeySpace, request: Message) -> Fields:
+    """``LeaseLeases``"""
+    state = await space.state()
+    ids = await read_leases(space.query)
+    found: list[bytes] = []
+    for at in range(0, len(ids), _ENCODED_MAX):
+        found += [encode("LeaseStatus", {"ID": lease}) for lease in ids[at : at + _ENCODED_MAX]]
+        await trio.lowlevel.checkpoint()
+    return {"header": space.header(state.revision), "leases": found}

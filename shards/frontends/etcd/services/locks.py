@@ -1,0 +1,198 @@
+"""etcd's services Lock and Election: the same keys and steps as in its Go package ``concurrency``, so that
+programs with that package and clients of these services exclude each other.
+
+Everybody who wants the lock puts a key of its own below the name, bound to its lease. Whose key was created
+first has the lock; the others wait until all keys before theirs are gone. """
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from random import Random
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.primitives.types.etcd.wire import (
+    EtcdCheck,
+    EtcdDelete,
+    EtcdFlag,
+    EtcdPut,
+    EtcdRange,
+    EtcdRelation,
+    EtcdTarget,
+    EtcdTransaction,
+)
+from quorate.shards.frontends.etcd.services import leases
+from quorate.shards.frontends.etcd.services.candidates import Lines, Observer, below, created_at
+from quorate.shards.frontends.etcd.space import KeySpace
+from quorate.shards.frontends.etcd.watching.feed import patiently
+from quorate.shards.frontends.etcd.wire.messages import CLASSES, Fields, Message, decode
+from quorate.shards.frontends.etcd.wire.translation import encode_entry
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.methods import Exchange
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.logs import log
+
+TTL_S: Final = 60
+"""The lease of a caller that has brought none."""
+WITHDRAW_S: Final = 5.0
+"""If the cluster removes no key for so long, those of callers that gave up stay."""
+KEYS_MAX: Final = 64
+KEY_BYTES_MAX: Final = 256 << 10
+"""One command removes so many of them. As many callers enter at a time."""
+NOT_LEADER: Final = "election: not leader"
+NO_LEADER: Final = "election: no leader"
+NO_KEY: Final = '"leader" field must be provided'
+EXPIRED: Final = "mutex: session is expired"
+
+
+def _created_at(key: bytes, revision: int) -> EtcdCheck:
+    return EtcdCheck(key, EtcdTarget.CREATE, EtcdRelation.EQUAL, revision)
+
+
+def _leaving(check: EtcdCheck) -> EtcdTransaction:
+    return EtcdTransaction((check,), (EtcdDelete(check.key),))
+
+
+class _Place(NamedTuple):
+    """A caller's key in a queue."""
+
+    key: bytes
+    lease: int
+    created: int
+    put: int
+    """The revision at which this call put the key; 0: the lease had the lock before, so the key must stay."""
+
+
+class Queues:
+    """The callers that wait for locks and leaderships of one key space, each with its own key."""
+
+    def __init__(self, space: KeySpace, lines: Lines, random: Random) -> None:
+        self._space: Final = space
+        self._lines: Final = lines
+        self._random: Final = random
+        self._entering: Final = trio.Semaphore(KEYS_MAX)
+        self._given_up: Final[OrderedDict[bytes, int]] = OrderedDict()
+        """The keys to remove, each with the revision at which its caller put it."""
+        self._removing: Final = trio.Lock()
+
+    async def _enter(self, name: bytes, lease: int, value: bytes | None) -> _Place:
+        """Puts the caller's key. If its lease has one already, that keeps its place, and its value if
+        ``value`` is None. It is put all the same: an earlier call may have given it up, at any node, and
+        that removal must miss it now."""
+        if not lease:
+            granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
+            lease = granted["ID"]
+        key = b"%b/%x" % (name, lease & 0xFFFFFFFFFFFFFFFF if lease >= 0 else lease)
+        put = EtcdPut(key, value or b"", lease)
+        again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
+        async with self._entering:
+            revision, outcome = await self._space.transact(
+                EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
+            )
+        if outcome.held:
+            return _Place(key, lease, revision, revision)
+        created: int = outcome.results[1].entries[0].create_revision
+        before = EtcdRange(*below(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1)
+        must_wait = (await patiently(partial(self._space.range, before))).page.entries
+        return _Place(key, lease, created, revision if must_wait else 0)
+
+    @asynccontextmanager
+    async def _withdrawing(self, place: _Place) -> AsyncIterator[None]:
+        """Removes the caller's key if the block fails or is cancelled."""
+        try:
+            yield
+        except (trio.Cancelled, Failure):
+            if place.put > self._given_up.get(place.key, 0):
+                self._given_up[place.key] = place.put
+                with trio.CancelScope(shield=True):
+                    async with self._removing:
+                        while place.key in self._given_up:
+                            await self._remove_some()
+            raise
+
+    async def _remove_some(self) -> None:
+        """Removes the first keys of callers that have given up. The node does that with its own rights,
+        since a caller may have lost its own."""
+        steps: list[EtcdTransaction] = []
+        size = 0
+        while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
+            key, put = self._given_up.popitem(last=False)
+            steps.append(_leaving(EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, put)))
+            size += len(key)
+        with trio.move_on_after(WITHDRAW_S) as limit:
+            await patiently(partial(self._space.keeper.transact, EtcdTransaction(then=tuple(steps))))
+        if limit.cancelled_caught:
+            count = len(steps) + len(self._given_up)
+            self._given_up.clear()
+            log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
+
+    async def _take_turn(self, name: bytes, place: _Place) -> int:
+        """Waits until the caller's key is the oldest. Returns a revision at which it was."""
+        async with self._withdrawing(place):
+            await self._lines.wait(self._space, name, place.created)
+            found = await patiently(partial(self._space.range, EtcdRange(place.key)))
+        if [entry.create_revision for entry in found.page.entries] != [place.created]:
+            raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
+        return found.revision
+
+    # --- Lock -----------------------------------------------------------------------------------------
+
+    async def lock(self, request: Message) -> Fields:
+        """``Lock``"""
+        place = await self._enter(request.name, request.lease, None)
+        revision = await self._take_turn(request.name, place)
+        return {"header": self._space.header(revision), "key": place.key}
+
+    async def unlock(self, request: Message) -> Fields:
+        """``Unlock``"""
+        revision, _ = await self._space.transact(EtcdTransaction(then=(EtcdDelete(request.key),)))
+        return {"header": self._space.header(revision)}
+
+    # --- Election -------------------------------------------------------------------------------------
+
+    async def campaign(self, request: Message) -> Fields:
+        """``Campaign``"""
+        place = await self._enter(request.name, request.lease, request.value)
+        revision = await self._take_turn(request.name, place)
+        leader = {"name": request.name, "key": place.key, "rev": place.created, "lease": place.lease}
+        return {"header": self._space.header(revision), "leader": leader}
+
+    async def proclaim(self, request: Message) -> Fields:
+        """``Proclaim``"""
+        leader = _leader_key(request)
+        put = EtcdPut(leader.key, request.value, leader.lease)
+        revision, outcome = await self._space.transact(
+            EtcdTransaction((_created_at(leader.key, leader.rev),), (put,))
+        )
+        if not outcome.held:
+            raise Failure(Status.UNKNOWN, NOT_LEADER)
+        return {"header": self._space.header(revision)}
+
+    async def resign(self, request: Message) -> Fields:
+        """``Resign``"""
+        leader = _leader_key(request)
+        revision, _ = await self._space.transact(_leaving(_created_at(leader.key, leader.rev)))
+        return {"header": self._space.header(revision)}
+
+    async def leader(self, request: Message) -> Fields:
+        """``Leader``"""
+        found = await self._space.range(EtcdRange(*below(request.name)))
+        if not found.page.entries:
+            raise Failure(Status.UNKNOWN, NO_LEADER)
+        entry = min(found.page.entries, key=created_at)
+        return {"header": self._space.header(found.revision), "kv": encode_entry(entry)}
+
+    async def observe(self, exchange: Exchange) -> None:
+        """``Observe``"""
+        name: bytes = decode("LeaderRequest", await exchange.receive() or b"").name
+        await Observer(name, self._lines.feed, exchange).run(self._space)
+
+
+def _leader_key(request: Message) -> Message:
+    if not request.HasField("leader"):
+        raise Failure(Status.INVALID_ARGUMENT, NO_KEY)
+    return request.leader

@@ -1,0 +1,150 @@
+"""Answers the programs that watch a node of etcd: health checks by HTTP and by gRPC, and metrics.
+
+They need no login, and no other node. They learn nothing of the key space's contents.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from typing import Final
+from urllib.parse import parse_qs
+
+import trio
+
+from quorate.primitives.types.etcd.machine_alarms import CORRUPT
+from quorate.shards.frontends.etcd.leaders import NO_LEADER, Leaders
+from quorate.shards.frontends.etcd.local_view import LocalView
+from quorate.shards.frontends.etcd.services.alarms import Alarms
+from quorate.shards.frontends.etcd.services.cluster import VERSION, Cluster
+from quorate.shards.frontends.etcd.wire.messages import encode, request_of
+from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.grpc.methods import Exchange
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.runtime.process.usage import resident_bytes
+
+START_S: Final = 0.5
+"""A check waits so long for a port that is about to serve."""
+_SERVING: Final = 1
+_NOT_SERVING: Final = 2
+_SERVICE_UNKNOWN: Final = 3
+_CLUSTER_VERSION: Final = "3.5"
+_Query = dict[str, list[str]]
+
+
+class Probes:
+    """The health of one port."""
+
+    def __init__(
+        self, node: int, view: LocalView, cluster: Cluster, alarms: Alarms, leaders: Leaders,
+        ready: trio.Event, watches: Callable[[], int],
+    ) -> None:
+        """``ready`` is set when the port serves the key space. ``watches`` counts the open ones."""
+        self._node: Final = node
+        self._view: Final = view
+        self._cluster: Final = cluster
+        self._alarms: Final = alarms
+        self._leaders: Final = leaders
+        self._ready: Final = ready
+        self._watches: Final = watches
+
+    # --- HTTP -----------------------------------------------------------------------------------------
+
+    def page(self, target: str) -> tuple[int, bytes] | None:
+        """The status and the body of a page; None if there is no such page."""
+        path, _, rest = target.partition("?")
+        query = parse_qs(rest, keep_blank_values=True)
+        if path == "/version":
+            return 200, f'{{"etcdserver":"{VERSION}","etcdcluster":"{_CLUSTER_VERSION}.0"}}'.encode()
+        if path == "/health":
+            reason = self._sickness(query)
+            told = {"health": "false" if reason else "true", "reason": reason}
+            return 503 if reason else 200, json.dumps(told, separators=(",", ":")).encode()
+        if path == "/metrics":
+            return 200, self._metrics().encode()
+        kind, slash, name = path.removeprefix("/").partition("/")
+        if kind not in ("livez", "readyz"):
+            return None
+        # A node that answers is alive. To restart it would not bring a majority back.
+        checks = {"serializable_read": ""} if kind == "livez" else self._readiness()
+        if slash:
+            return _checked({name: checks[name]}, query) if name in checks else None
+        excluded = query.get("exclude", ())
+        return _checked({name: one for name, one in checks.items() if name not in excluded}, query)
+
+    def _sickness(self, query: _Query) -> str:
+        """Why ``/health`` fails; empty if it does not."""
+        for alarm in self._alarms.known():
+            if alarm.name not in query.get("exclude", ()):
+                return f"ALARM {alarm.name}"
+        if query.get("serializable", [""])[0] == "true" or (self._ready.is_set() and self._view.leader()):
+            return ""
+        return "RAFT NO LEADER"
+
+    def _readiness(self) -> dict[str, str]:
+        """The checks of ``/readyz``, each with why it fails."""
+        is_corrupt = any(alarm.kind == CORRUPT for alarm in self._alarms.known())
+        unready = "" if self._ready.is_set() else "the node does not have the key space yet"
+        return {
+            "data_corruption": "alarm activated: CORRUPT" if is_corrupt else "", "serializable_read": unready,
+            "linearizable_read": unready if self._view.leader() else NO_LEADER, "non_learner": "",
+        }
+
+    def _metrics(self) -> str:
+        leader, size = self._view.leader(), self._cluster.stored_bytes()
+        stored = "Bytes of the node's whole store."
+        lines: list[str] = []
+        for sample, value, text in (
+            (f'etcd_cluster_version{{cluster_version="{_CLUSTER_VERSION}"}}', 1, "The version of the API."),
+            ("etcd_debugging_mvcc_watcher_total", self._watches(), "Open watches at this address."),
+            ("etcd_mvcc_db_total_size_in_bytes", size, stored),
+            ("etcd_mvcc_db_total_size_in_use_in_bytes", size, stored),
+            ("etcd_server_has_leader", int(leader != 0), "1 if the key space has a leader."),
+            (f'etcd_server_id{{server_id="{self._node:x}"}}', 1, "The id of this node."),
+            ("etcd_server_is_leader", int(leader == self._node), "1 if this node leads the key space."),
+            ("etcd_server_leader_changes_seen_total", self._leaders.changes, "Leaders seen by the node."),
+            (f'etcd_server_version{{server_version="{VERSION}"}}', 1, "The release whose API this is."),
+            ("process_cpu_seconds_total", round(time.process_time(), 2), "Processor time of the process."),
+            ("process_resident_memory_bytes", resident_bytes(), "Resident memory of the process."),
+        ):
+            name = sample.partition("{")[0]
+            kind = "counter" if name.endswith(("seen_total", "seconds_total")) else "gauge"
+            lines += (f"# HELP {name} {text}", f"# TYPE {name} {kind}", f"{sample} {value}")
+        return "\n".join([*lines, ""])
+
+    # --- grpc.health.v1 -------------------------------------------------------------------------------
+
+    async def check(self, peer: Peer, data: bytes) -> bytes:
+        """``Check``. Like etcd, the port knows only the empty name, and serves without a leader, too."""
+        if request_of("HealthCheckRequest", data).service:
+            raise Failure(Status.NOT_FOUND, "unknown service")
+        return _told(await self._state())
+
+    async def watch(self, exchange: Exchange) -> None:
+        """``Watch``: tells the state, and each change of it."""
+        if request_of("HealthCheckRequest", await exchange.receive() or b"").service:
+            exchange.send(_told(_SERVICE_UNKNOWN))
+        else:
+            if await self._state() != _SERVING:
+                exchange.send(_told(_NOT_SERVING))
+                await self._ready.wait()
+            exchange.send(_told(_SERVING))
+        await trio.sleep_forever()
+
+    async def _state(self) -> int:
+        with trio.move_on_after(START_S):
+            await self._ready.wait()
+        return _SERVING if self._ready.is_set() else _NOT_SERVING
+
+
+def _told(state: int) -> bytes:
+    return encode("HealthCheckResponse", {"status": state})
+
+
+def _checked(checks: dict[str, str], query: _Query) -> tuple[int, bytes]:
+    """The answer of ``/livez`` or ``/readyz``."""
+    lines = "".join(f"[-]{one} failed: {why}\n" if why else f"[+]{one} ok\n" for one, why in checks.items())
+    if any(checks.values()):
+        return 503, f"{lines}\n".encode()
+    return 200, f"{lines if 'verbose' in query else ''}ok\n".encode()

@@ -1,0 +1,175 @@
+"""etcd's method ``LeaseKeepAlive``: renews the leases of one caller in batches.
+
+One batch is under way while the caller's streams fill the next one. So many renewals share a log entry, and
+each stream gets its answers in the order of its requests. The batches have a client of their own inside the
+node, so they do not wait behind the caller's other commands.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Final
+
+import trio
+
+from quorate.primitives.types.etcd.machine import RENEWED_MAX, Op
+from quorate.primitives.wire.records import U64
+from quorate.shards.frontends.etcd.space import REQUEST_S, KeySpace
+from quorate.shards.frontends.etcd.wire.messages import encode, request_of
+from quorate.shards.frontends.etcd.wire.refusals import TIMED_OUT, TOO_MANY_REQUESTS, refusal
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.link import FAILED
+from quorate.shards.frontends.grpc.methods import Exchange
+from quorate.shards.frontends.grpc.wire.status import Status
+
+BATCH_MAX: Final = 8 * RENEWED_MAX
+"""Streams stop reading when the next batch has this many renewals. Each stream that waits adds one more."""
+UNSENT_BYTES_MAX: Final = 64 << 10
+"""A stream stops reading while its client leaves this much unread."""
+SLICE: Final = 256
+"""Requests that are read, or answers that are sent, before other tasks get their turn."""
+RETRY_S: Final = 0.05
+"""The pause before a failed command is repeated."""
+
+
+class _Stream:
+    """One call."""
+
+    __slots__ = ("exchange", "failure", "is_open", "scope")
+
+    def __init__(self, exchange: Exchange) -> None:
+        self.exchange: Final = exchange
+        self.scope: Final = trio.CancelScope()
+        self.is_open = True
+        self.failure: Failure | None = None
+
+    def fail(self, failure: Failure) -> None:
+        """Ends the call."""
+        self.failure, self.is_open = failure, False
+        self.scope.cancel()
+
+
+class _Batch:
+    """Renewals that go to the cluster together."""
+
+    def __init__(self) -> None:
+        self.asked: Final[list[tuple[_Stream, int]]] = []
+        self.ttls: Final[dict[int, int]] = {}
+        """The time to live of each renewed lease in seconds; 0: it has ended."""
+        self.revisions: Final[list[int]] = []
+        """The revision in the answer to each command."""
+        self.failure: Failure | None = None
+        self.has_work: Final = trio.Event()
+        self.taken: Final = trio.Event()
+        self.answered: Final = trio.Event()
+
+
+class Renewals:
+    """The renewals of one caller."""
+
+    def __init__(self) -> None:
+        self._next = _Batch()
+
+    async def serve(self, exchange: Exchange) -> None:
+        """Serves one stream until its client has sent everything and has all answers."""
+        stream = _Stream(exchange)
+        try:
+            with stream.scope:
+                await self._read(stream)
+        finally:
+            stream.is_open = False
+        if stream.failure is not None:
+            raise Failure(stream.failure.code, stream.failure.text)
+
+    async def _read(self, stream: _Stream) -> None:
+        exchange = stream.exchange
+        last: _Batch | None = None
+        count = 0
+        while (data := await exchange.receive()) is not None:
+            try:
+                lease: int = request_of("LeaseKeepAliveRequest", data).ID
+            except Failure as failure:
+                stream.failure = failure
+                break
+            if len(self._next.asked) >= BATCH_MAX:
+                await self._next.taken.wait()
+            last = self._next
+            if not last.asked:
+                last.has_work.set()
+            last.asked.append((stream, lease))
+            count += 1
+            if exchange.unsent_bytes >= UNSENT_BYTES_MAX:
+                await exchange.drained()
+            elif count % SLICE == 0:
+                await trio.lowlevel.checkpoint()
+        if last is not None:
+            await last.answered.wait()
+
+    async def run(self, connect: Callable[[], AbstractAsyncContextManager[KeySpace]]) -> None:
+        """Sends batches until cancelled. ``connect`` opens their client, once there is a renewal."""
+        await self._next.has_work.wait()
+        async with connect() as space:
+            while True:
+                await self._next.has_work.wait()
+                batch, self._next = self._next, _Batch()
+                batch.taken.set()
+                try:
+                    await _renew(space, batch)
+                    await _answer(space, batch)
+                except Exception:
+                    _fail(batch, Failure(Status.INTERNAL, FAILED))
+                    raise
+                finally:
+                    batch.answered.set()
+
+
+async def _renew(space: KeySpace, batch: _Batch) -> None:
+    """Renews the leases of a batch, or sets its failure."""
+    leases = list({lease: None for stream, lease in batch.asked if lease and stream.is_open})
+    with trio.move_on_after(REQUEST_S) as limit:
+        async with trio.open_nursery() as nursery:
+            for at in range(0, max(1, len(leases)), RENEWED_MAX):
+                nursery.start_soon(_renew_part, space, batch, leases[at : at + RENEWED_MAX])
+    if limit.cancelled_caught:  # The client may find a node that has a leader.
+        batch.failure = refusal(TIMED_OUT)
+
+
+async def _renew_part(space: KeySpace, batch: _Batch, leases: list[int]) -> None:
+    """Renews leases by one command. A second renewal does no harm, so the command is repeated if the cluster
+    was busy or its outcome is unknown."""
+    while True:
+        try:
+            if leases:
+                result = (await space.command(Op.RENEW, leases)).result
+                ttls = struct.unpack_from(f">{len(leases)}q", result, U64.size)
+                batch.ttls.update(zip(leases, ttls, strict=True))
+                batch.revisions.append(U64.unpack_from(result)[0])
+            else:
+                batch.revisions.append((await space.state()).revision)
+            return
+        except Failure as failure:
+            if failure.code != Status.UNAVAILABLE and failure.text != TOO_MANY_REQUESTS:
+                batch.failure = failure
+                return
+        await trio.sleep(RETRY_S)
+
+
+async def _answer(space: KeySpace, batch: _Batch) -> None:
+    if batch.failure is not None:
+        _fail(batch, batch.failure)
+        return
+    header, ttls = space.header(min(batch.revisions)), batch.ttls
+    for count, (stream, lease) in enumerate(batch.asked, 1):
+        if stream.is_open:
+            answer = {"header": header, "ID": lease, "TTL": ttls.get(lease, 0)}
+            stream.exchange.send(encode("LeaseKeepAliveResponse", answer))
+        if count % SLICE == 0:
+            await trio.lowlevel.checkpoint()
+
+
+def _fail(batch: _Batch, failure: Failure) -> None:
+    for stream, _ in batch.asked:
+        if stream.is_open:
+            stream.fail(failure)

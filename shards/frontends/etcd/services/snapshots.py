@@ -1,0 +1,64 @@
+"""etcd's ``Snapshot``: sends a backup of the whole cluster, at the pace at which the client reads it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import QuorateError, Unavailable
+from quorate.router.client.client import Client
+from quorate.shards.frontends.etcd.wire.messages import encode
+from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.methods import Exchange
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.runtime.process.config import BackupStream
+
+SNAPSHOTS_MAX: Final = 4
+"""Those that one address sends at a time."""
+BLOB_BYTES: Final = 64 << 10
+_HASH_BYTES: Final = 32
+
+
+class Snapshots:
+    """The snapshots that one address sends."""
+
+    def __init__(self, stream: BackupStream | None) -> None:
+        self._stream: Final = stream
+        self._under_way = 0
+
+    async def send(
+        self, exchange: Exchange, connect: Callable[[], AbstractAsyncContextManager[Client]]
+    ) -> None:
+        """Sends one. ``connect`` opens a client with the caller's rights, so the audit log has each backup.
+        """
+        if self._stream is None:
+            raise elsewhere("a snapshot", "snapshot save")
+        if self._under_way >= SNAPSHOTS_MAX:
+            raise refusal(TOO_MANY_REQUESTS)
+        self._under_way += 1
+        try:
+            async with connect() as client:
+                try:
+                    digest = await self._stream(client, partial(_send, exchange))
+                except Unavailable as error:
+                    raise Failure(Status.UNAVAILABLE, f"etcdserver: {error}") from error
+                except QuorateError as error:
+                    raise failure_of(error) from error
+        finally:
+            self._under_way -= 1
+        exchange.send(encode("SnapshotResponse", {"blob": digest}))
+
+
+async def _send(exchange: Exchange, data: bytes) -> None:
+    for at in range(0, len(data), BLOB_BYTES):
+        await trio.lowlevel.checkpoint()
+        await exchange.drained()
+        # The size is not known before the end, but some clients take 0 for the end.
+        exchange.send(
+            encode("SnapshotResponse", {"remaining_bytes": _HASH_BYTES, "blob": data[at : at + BLOB_BYTES]})
+        )

@@ -1,0 +1,98 @@
+"""A request with JSON, as the task that answers it sees it, whatever carries it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from quorate.shards.frontends.etcd.wire.json_messages import JsonReader
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.link import Link
+from quorate.shards.frontends.grpc.methods import Drain
+from quorate.shards.frontends.grpc.plain_http import TYPE
+from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, Call
+
+
+class PlainRequest:
+    """Reads the body as it is needed, and writes the answer."""
+
+    def __init__(self, link: Link, call: Call) -> None:
+        self.peer: Final = link.peer(call)
+        self.call: Final = call
+        self._link: Final = link
+        self._carrier: Final = link.carrier
+        self._reader: Final = JsonReader()
+        self._has_ended = False
+        self._refusal: Failure | None = None
+        """Why the body is dropped: it is too large for an unauthenticated client."""
+        self._more: Final = trio.lowlevel.ParkingLot()
+        self._drain: Final = Drain()
+        call.take, call.drained = self.take, self._drain.wake
+
+    def take(self, piece: bytes | None, is_end: bool) -> None:
+        """Takes a piece of the body."""
+        self._refusal = self._refusal or self._link.refusal_of_body(self.call)
+        self._reader.unread.extend(piece or b"")
+        self._has_ended = is_end
+        self._more.unpark_all()
+
+    async def receive(self, kind: str) -> bytes | None:
+        """Returns the next object of the body as an encoded message; None: there is none. Raises Failure.
+        The object counts towards the connection's limits until the next one is asked for."""
+        reader = self._reader
+        self._consumed(self.call.held - len(reader.unread))
+        while self._refusal is None:
+            if (message := reader.step(kind)) is not None:
+                return message
+            if reader.has_work:
+                await trio.lowlevel.checkpoint()
+            elif self._has_ended:
+                reader.end()
+                return None
+            else:
+                self._consumed(self.call.held - len(reader.unread))  # White space.
+                await self._more.park()
+        raise self._refusal
+
+    async def skip_rest(self) -> None:
+        """Drops the rest of the body unread. Many clients take no answer before they have sent all."""
+        unread = self._reader.unread
+        while True:
+            kept = self.call.held - len(unread)
+            self._consumed(self.call.held if kept > BODY_BYTES_MAX else len(unread))
+            unread.clear()
+            if self._has_ended or self.call.is_socket:
+                return
+            await self._more.park()
+
+    def _consumed(self, size: int) -> None:
+        if size > 0:
+            self._carrier.consumed(self.call, size)
+            self._link.flush()
+
+    def reply(self, status: int, parts: list[bytes]) -> None:
+        """Sends the whole answer."""
+        self._carrier.begin_reply(self.call, status, TYPE, sum(map(len, parts)))
+        self._carrier.write(self.call, parts)
+        self._link.flush()
+
+    def tell(self, parts: list[bytes], status: int = 200) -> None:
+        """Sends one of many objects. The first one sets the status."""
+        if not self.call.has_begun:
+            self._carrier.begin_reply(self.call, status, TYPE, -1)
+        if not self.call.is_socket:
+            parts = [*parts, b"\n"]
+        if len(parts) <= 4:  # Mostly it is small, and fits into one frame.
+            parts = [b"".join(parts)]
+        self._carrier.write(self.call, parts)
+        self._link.flush()
+
+    async def drained(self) -> None:
+        """Waits until the client has taken everything."""
+        await self._drain.wait(lambda: self.call.unsent_bytes)
+
+    def end(self) -> None:
+        """Ends the answer."""
+        self._carrier.end(self.call)
+        self._link.flush()

@@ -1,0 +1,200 @@
+"""The key space of a namespace, with the rights of one caller."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+import trio
+
+from quorate.primitives.errors import Code, Overloaded, QuorateError
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import WatchPort
+from quorate.primitives.types.etcd.handle_counts import Counts
+from quorate.primitives.types.etcd.handle_moments import completed, read_whole
+from quorate.primitives.types.etcd.handle_reading import Pages, Reading, ask, until_whole
+from quorate.primitives.types.etcd.handle_sending import PASSING, PAUSE_S, PAUSE_S_MAX, Sender
+from quorate.primitives.types.etcd.handle_sorting import SortedRange, unsorted
+from quorate.primitives.types.etcd.machine import EtcdMachine, QueryOp
+from quorate.primitives.types.etcd.wire import (
+    EtcdEntry,
+    EtcdFlag,
+    EtcdOutcome,
+    EtcdPage,
+    EtcdRange,
+    EtcdTransaction,
+)
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
+from quorate.router.client.client import Client
+from quorate.shards.frontends.etcd.wire.refusals import failure_of, is_crowd
+
+T = TypeVar("T")
+
+NAME: Final = "etcd"
+"""The primitive's name in each namespace."""
+REQUEST_S: Final = 7.0
+"""A request that takes longer fails, as with etcd. Its client may have a shorter limit of its own."""
+FEED_BYTES: Final = 32 << 20
+"""What a watch of the whole key space buffers."""
+ANSWER_BYTES_MAX: Final = 512 << 20
+"""The entries of one answer: their keys and values, and ``etcd_reading.ENTRY_BYTES`` for each."""
+FIRST: Final = 1
+"""The revision of a key space without changes."""
+
+
+class State(NamedTuple):
+    """What is known of the whole key space."""
+
+    revision: int
+    oldest: int
+    """The oldest revision that can be read; 0: any."""
+
+
+class Found(NamedTuple):
+    """The answer to a range."""
+
+    revision: int
+    """The present one."""
+    page: EtcdPage
+    """Everything that was asked for. Something follows only if the limit has kept it out."""
+
+
+class KeySpace:
+    """The key space. Except where they say otherwise, the methods raise Failure."""
+
+    def __init__(
+        self, client: Client, namespace: str, header: Callable[[int], bytes] = lambda revision: b""
+    ) -> None:
+        self._client: Final = client
+        self._counts: Final = Counts()
+        self.keeper = self
+        """Holds the revisions of long reads, which needs the right to write."""
+        self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
+        self.header: Final = header
+        """Encodes the ``ResponseHeader`` for a revision."""
+
+    async def create(self) -> None:
+        """Creates the key space, so that operators see it before it has keys. Raises QuorateError."""
+        await self._client.spread(self.ref, [], create=True)
+
+    async def raft_term(self, group: int) -> int:
+        """Asks a group's leader for its Raft term. The caller must be the node itself."""
+        return int((await _told(self._client.admin("group", group)))["term"])
+
+    async def command(self, op: int, arguments: list[Any], body: bytes = b"") -> Answer:
+        """Runs a command."""
+        return await _told(self._command(op, arguments, body))
+
+    async def query(
+        self, op: int, arguments: list[Any], body: bytes = b"", *, is_local: bool = False
+    ) -> Answer | None:
+        """Answers a query; None if the key space does not exist. ``is_local``: the answer may be a little
+        old."""
+        return await _told(self._query(op, arguments, body, is_local=is_local))
+
+    async def _command(self, op: int, arguments: list[Any], body: bytes) -> Answer:
+        return await _in_time(partial(self._client.command, self.ref, op, arguments, body))
+
+    async def _query(
+        self, op: int, arguments: list[Any], body: bytes, *, is_local: bool = False
+    ) -> Answer | None:
+        level = SEQUENTIAL if is_local else LINEARIZABLE
+        return await _in_time(partial(ask, self._client, self.ref, op, arguments, body, read=level))
+
+    def _reading(self, attempt: int = 0, *, is_local: bool = False) -> Reading:
+        # A local read needs no leader, so it holds its revision only after it was overtaken.
+        command = None if is_local and not attempt else self.keeper._command
+        query = partial(self._query, is_local=is_local)
+        return Reading(query, command, counts=self._counts, bytes_max=ANSWER_BYTES_MAX)
+
+    # --- Keys -----------------------------------------------------------------------------------------
+
+    async def transact(
+        self, transaction: EtcdTransaction, *, is_local: bool = False
+    ) -> tuple[int, EtcdOutcome]:
+        """Runs a transaction. Returns the revision after it, and the whole result of each step. ``is_local``
+        is for one that only reads: see :meth:`query`."""
+        begin = partial(self._reading, is_local=is_local)
+        sender = Sender(self._command, begin, query=partial(self._query, is_local=is_local), is_wide=True)
+
+        async def run(reading: Reading) -> tuple[int, EtcdOutcome]:
+            sent = await sender.send(unsorted(transaction))
+            return sent.revision, await completed(transaction, sent, lambda: reading)
+
+        # Only a transaction that has changed nothing begins again.
+        return await _told(until_whole(begin, run))
+
+    async def range(self, asked: EtcdRange, *, is_local: bool = False, is_kept: bool = False) -> Found:
+        """Reads a range at one revision, in as many queries as it takes.
+
+        From level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster keeps
+        these revisions for five more seconds, and a read that has begun holds its own until it ends. A read
+        of the present that is overtaken all the same begins again.
+
+        ``is_kept`` is for a read that continues something, such as the listing of a removed range for a
+        watch. It may begin at a compacted revision that is still kept, and its size has no limit. It fails as
+        compacted only if the revision is gone. :meth:`scan` and :meth:`watch` have the same option."""
+        if is_kept:
+            reading = Reading(self._query, self.keeper._command)
+            return Found(*await _told(reading.range(asked, is_kept=True)))
+        begin = partial(self._reading, is_local=is_local)
+        return Found(*await _told(until_whole(begin, lambda reading: reading.range(asked))))
+
+    async def sorted(self, wanted: SortedRange, *, is_local: bool = False) -> Found:
+        """Like :meth:`range`. The caller sorts and cuts the entries: they may be a few more than it wants."""
+        begin = partial(self._reading, is_local=is_local)
+        return Found(*await _told(until_whole(begin, lambda reading: read_whole(reading, wanted))))
+
+    async def scan(
+        self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_local: bool = False,
+        is_kept: bool = False,
+    ) -> None:
+        """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,
+        but does not begin again."""
+        uncounted = asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED)
+        pages = Pages(self._reading(is_local=is_local), uncounted, is_kept=is_kept)
+        while not pages.is_done:
+            take((await _told(pages.next())).entries)
+
+    # --- For watches ----------------------------------------------------------------------------------
+
+    async def state(self, *, is_local: bool = False) -> State:
+        """The present state. ``is_local``: the one that this node has, which needs no leader."""
+        answer = await self.query(QueryOp.STATE, [], is_local=is_local)
+        if answer is None:
+            return State(FIRST, 0)
+        return State(*(number for (number,) in U64.iter_unpack(answer.result)))
+
+    async def watch(self, after: int, *, is_kept: bool = False) -> WatchPort:
+        """The events after a revision. ``is_kept``: see :meth:`range`."""
+        answer = await _told(Reading(self._query).ask(QueryOp.AT, [after], b"", after if is_kept else 0))
+        now = await self._client.position(self.ref)
+        if answer is None or answer.code != Code.OK or now is None:
+            return self._client.watch(self.ref, previous=True, buffer_bytes=FEED_BYTES)
+        position = Position.at(now.cluster, now.primitive, [U64.unpack(answer.result)[0]])
+        return self._client.watch(self.ref, after=position, previous=True, buffer_bytes=FEED_BYTES)
+
+
+async def _in_time(call: Callable[[], Awaitable[T]]) -> T:
+    """Makes a call of the cluster, which waits its turn in a crowd. Raises its error, or TooSlowError."""
+    pause_s = PAUSE_S
+    with trio.fail_after(REQUEST_S):
+        while True:
+            try:
+                return await call()
+            except Overloaded as error:
+                if not is_crowd(error) or str(error) in PASSING:
+                    raise
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+
+
+async def _told(outcome: Awaitable[T]) -> T:
+    """Awaits an outcome, and raises its error as etcd would tell it."""
+    try:
+        return await outcome
+    except (QuorateError, trio.TooSlowError) as error:
+        raise failure_of(error) from error

@@ -1,0 +1,153 @@
+"""What each revision of a key space changed, and its events as clients of etcd get them.
+
+Watches of the same keys want the same events, so these are encoded once for all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorate.primitives.handles.watch import PROGRESS, StreamEvent
+from quorate.primitives.replicated.versions import RANGE_REMOVED
+from quorate.primitives.types.etcd.handle_reading import removed_range
+from quorate.primitives.types.etcd.wire import END, HEAD, PUT_PART, REMOVED_PART, EtcdEntry, EtcdRange
+from quorate.primitives.wire.events import EventKind
+from quorate.shards.frontends.etcd.wire.translation import encode_entry
+from quorate.shards.frontends.etcd.wire.varints import varint
+
+CHANGE_BYTES: Final = 256
+"""The memory of a change, besides its keys and values."""
+PIECE_BYTES: Final = 64 << 10
+"""Changes of so many bytes are encoded at a time, or a single larger one."""
+PUTS: Final = 1
+REMOVALS: Final = 2
+PREVIOUS: Final = 4
+"""A watch wants a sum of these: the events of puts, those of removals, and the entries that they replace."""
+_EVENTS: Final = b"\x5a"
+"""The field of a ``WatchResponse`` that has an event."""
+_FRAGMENT: Final = b"\x38\x01"
+
+
+class Change(NamedTuple):
+    """What a revision did to one key."""
+
+    entry: EtcdEntry
+    """The entry. If it was removed, only its key and the revision that removed it."""
+    is_removed: bool
+    previous: EtcdEntry | None
+    """What it was before, if the history still has that."""
+
+
+def size_of(change: Change) -> int:
+    """The memory of a change."""
+    previous = change.previous
+    size = CHANGE_BYTES + len(change.entry.key) + len(change.entry.value)
+    return size if previous is None else size + len(previous.key) + len(previous.value)
+
+
+class Revision:
+    """All that one revision changed."""
+
+    __slots__ = ("_replaced", "number", "parts", "size")
+
+    def __init__(self) -> None:
+        self.number = 0
+        self.parts: Final[list[Change | EtcdRange]] = []
+        """In order. A range was removed at once: reading it gives the entries that it had."""
+        self.size = 0
+        self._replaced: Final[dict[bytes, EtcdEntry | None]] = {}
+        """What its puts have replaced, if it has several steps."""
+
+    def before(self, entry: EtcdEntry) -> EtcdEntry | None:
+        """What an entry was at the revision before. etcd's events show that, even if a step has put it."""
+        return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
+
+    def add(self, event: StreamEvent) -> bool:
+        """Takes the next event of the key space. Returns whether the revision is complete."""
+        kind = event.kind
+        if kind == PROGRESS:
+            return False
+        self.number = HEAD.unpack_from(event.value)[0]
+        if kind == END:
+            return True
+        if kind == RANGE_REMOVED:
+            self.parts.append(removed_range(event.value))
+            self.size += CHANGE_BYTES + len(event.value)
+            return False
+        previous = self.before(_entry(event.key, event.previous)) if event.previous else None
+        if kind == PUT_PART:
+            self._replaced[event.key] = previous
+        change = Change(_entry(event.key, event.value), kind != EventKind.PUT and kind != PUT_PART, previous)
+        self.parts.append(change)
+        self.size += size_of(change)
+        return kind != PUT_PART and kind != REMOVED_PART
+
+
+def _entry(key: bytes, row: bytes) -> EtcdEntry:
+    mod, created, version, lease = HEAD.unpack_from(row)
+    return EtcdEntry(key, row[HEAD.size :], mod, created, version, lease)
+
+
+class Load:
+    """The memory that the batches of one revision share."""
+
+    __slots__ = ("holders", "size")
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.holders = 0
+        """The streams that have some of it in their backlogs."""
+
+
+class Batch:
+    """What one revision did to one key, or to one range of keys."""
+
+    __slots__ = ("_pieces", "changes", "load", "revision", "size")
+
+    def __init__(self, revision: int, load: Load) -> None:
+        self.revision: Final = revision
+        self.load: Final = load
+        self.changes: Final[list[Change]] = []
+        self.size = 0
+        self._pieces: Final[dict[int, tuple[bytes, int]]] = {}
+
+    def piece(self, at: int, wanted: int) -> tuple[bytes, int]:
+        """Encodes the ``wanted`` events of some changes, from number ``at`` on, as fields of a
+        ``WatchResponse``. Also returns the number of the next change."""
+        place = at << 3 | wanted
+        piece = self._pieces.get(place)
+        if piece is not None:
+            return piece
+        parts: list[bytes] = []
+        size = 0
+        while at < len(self.changes):
+            change = self.changes[at]
+            more = size_of(change)
+            if size and size + more > PIECE_BYTES:
+                break
+            size += more
+            at += 1
+            if wanted & (REMOVALS if change.is_removed else PUTS):
+                parts.append(_encode(change, wanted & PREVIOUS != 0))
+        made = (b"".join(parts), at)
+        self._pieces[place] = made
+        return made
+
+
+def _encode(change: Change, with_previous: bool) -> bytes:
+    entry = encode_entry(change.entry)
+    parts = [b"\x08\x01" if change.is_removed else b"", b"\x12", varint(len(entry)), entry]
+    if with_previous and change.previous is not None:
+        previous = encode_entry(change.previous)
+        parts += (b"\x1a", varint(len(previous)), previous)
+    event = b"".join(parts)
+    return b"".join((_EVENTS, varint(len(event)), event))
+
+
+def encode_events(header: bytes, watch: int, pieces: Sequence[bytes], *, is_fragment: bool = False) -> bytes:
+    """A ``WatchResponse`` with events for one watch."""
+    number = b"\x10" + varint(watch) if watch else b""
+    return b"".join(
+        (b"\x0a", varint(len(header)), header, number, _FRAGMENT if is_fragment else b"", *pieces)
+    )

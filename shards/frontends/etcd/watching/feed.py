@@ -1,0 +1,273 @@
+"""The changes of a key space, for all watches of etcd's clients at this node.
+
+One watch of the cluster serves all followers that are up to date: the *live* cursor. A follower that begins
+at an earlier revision, or whose client was too slow, first joins a *replay*. That is a cursor which reads the
+last revisions from memory, and earlier ones from the history. Only a few replays run at a time. The followers
+that come meanwhile share the next one. No cursor ever waits for a client.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, TypeVar
+
+import trio
+
+from quorate.primitives.errors import Compacted, Deleted, QuorateError
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.etcd.client_limits import Crowd
+from quorate.shards.frontends.etcd.space import FIRST, REQUEST_S, KeySpace, State
+from quorate.shards.frontends.etcd.watching.changes import Revision
+from quorate.shards.frontends.etcd.watching.cursors import Cursor, Follower
+from quorate.shards.frontends.etcd.watching.slices import Slices
+from quorate.shards.frontends.etcd.watching.source import Source
+from quorate.shards.frontends.etcd.wire.refusals import refusal
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.runtime.process.faults import faults
+
+RECENT_BYTES_MAX: Final = 8 << 20
+"""What stays in memory: when a node has restarted, many watches come back at once."""
+REPLAYS_MAX: Final = 3
+"""So many replays run from memory, and as many from the history."""
+RETRY_S: Final = 0.2
+PATIENCE_S: Final = 1.0
+"""When the leader has not answered for so long, the feed checks whether there still is one."""
+IDLE_S: Final = 60.0
+"""When nothing has used the feed for so long, it stops. Events cost time at all nodes that get them."""
+
+Result = TypeVar("Result")
+
+
+async def patiently(read: Callable[[], Awaitable[Result]]) -> Result:
+    """Repeats a read until it succeeds. Raises Failure only if the caller may not read."""
+    while True:
+        try:
+            return await read()
+        except Failure as failure:
+            if failure.code in (Status.PERMISSION_DENIED, Status.UNAUTHENTICATED):
+                raise
+            await _pause(failure)
+
+
+async def _pause(error: Exception) -> None:
+    faults.log(f"watches and locks of etcd's clients wait for the cluster: {error}", is_misuse=True)
+    await trio.sleep(RETRY_S)
+
+
+class _Replays:
+    """The replays of one kind."""
+
+    def __init__(self, slices: Slices) -> None:
+        self._slices: Final = slices
+        self._next = Cursor(slices)
+        self._running: Final[dict[int, Cursor]] = {}
+        """By worker. They outlast a fault of the feed's task."""
+        self._idle: Final = trio.lowlevel.ParkingLot()
+
+    def add(self, follower: Follower) -> None:
+        """Adds a follower to the next replay."""
+        cursor = self._next
+        if not cursor.followers or follower.following <= cursor.done:
+            cursor.done = follower.following - 1
+        cursor.add(follower)
+        self._idle.unpark()
+
+    async def work(self, worker: int, replay: Callable[[Cursor], Awaitable[None]]) -> None:
+        """Runs one replay after the other."""
+        while True:
+            if worker not in self._running:
+                while not self._next.followers:
+                    await self._idle.park()
+                self._running[worker], self._next = self._next, Cursor(self._slices)
+            await replay(self._running[worker])
+            del self._running[worker]
+
+
+class Feed:
+    """The changes of one key space."""
+
+    def __init__(self, space: KeySpace, source: Source, crowd: Crowd, has_leader: Callable[[], bool]) -> None:
+        """``space`` has the rights of the node. The feed keeps going while ``crowd`` has members."""
+        self.space = space
+        self.source: Final = source
+        self.crowd: Final = crowd
+        self.slices: Final = Slices()
+        self.inner_watches = 0
+        """The watches that the feed itself has open at the cluster."""
+        self._has_leader: Final = has_leader
+        self._live: Final = Cursor(self.slices)
+        self._near: Final = _Replays(self.slices)
+        self._far: Final = _Replays(self.slices)
+        self._recent: Final[OrderedDict[int, Revision]] = OrderedDict()
+        self._recent_bytes = 0
+        self._is_going = False
+        self._used_s = 0.0
+        self._joining = 0
+        """The replays whose followers are moving to the live cursor, which waits for them."""
+        self._resting: Final = trio.lowlevel.ParkingLot()
+        """Where the live cursor waits."""
+        self._awaited: Final[dict[trio.Event, int]] = {}
+        """The revision that each caller of :meth:`reached` waits for."""
+
+    # --- For followers --------------------------------------------------------------------------------
+
+    async def state(self, space: KeySpace) -> State:
+        """The present state; without a leader, the one that this node has. Waits until it knows one. Raises
+        Failure if the caller, who uses ``space``, may not read."""
+        patience_s = PATIENCE_S
+        while True:
+            with trio.move_on_after(patience_s):
+                return await patiently(
+                    space.state if self._has_leader() else partial(self.space.state, is_local=True)
+                )
+            patience_s = min(2 * patience_s, REQUEST_S)
+
+    def begin(self, present: int) -> None:
+        """Starts the feed behind the ``present`` revision, unless it is going."""
+        self._used_s = trio.current_time()
+        if not self._is_going:
+            self._is_going = True
+            self._live.done = self._live.begun = present
+            self._resting.unpark()
+
+    @property
+    def revision(self) -> int:
+        """The last revision that all live followers have."""
+        return self._live.done
+
+    @property
+    def latest(self) -> int:
+        """The last revision that some live follower may have."""
+        return self._live.begun
+
+    def follow(self, follower: Follower) -> None:
+        """Hands the follower what it lacks, and then each new revision. The feed must have begun."""
+        if follower.following > self._live.begun:
+            self._live.add(follower)
+        else:
+            (self._near if follower.following in self._recent else self._far).add(follower)
+
+    def leave(self, follower: Follower) -> None:
+        """Hands the follower nothing more."""
+        if follower.cursor is not None:
+            follower.cursor.remove(follower)
+
+    def is_current(self, follower: Follower) -> bool:
+        """Whether the follower has everything up to :attr:`revision`, and needs everything behind it."""
+        return follower.cursor is self._live and follower.following <= self._live.done + 1
+
+    async def reached(self, revision: int) -> None:
+        """Waits until all live followers have a revision."""
+        if self._live.done >= revision:
+            return
+        event = trio.Event()
+        self._awaited[event] = revision
+        try:
+            await event.wait()
+        finally:
+            del self._awaited[event]
+
+    # --- The cursors ----------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Serves the followers until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.source.run)
+            for replays in (self._near, self._far):
+                for worker in range(REPLAYS_MAX):
+                    nursery.start_soon(replays.work, worker, self._replay)
+            while True:
+                while not self._is_going:
+                    await self._resting.park()
+                while not self._is_idle():
+                    await self._try(self._live, partial(self._read, self._live, self._is_idle))
+                self._is_going = False
+                self._forget_recent(0)
+
+    def _is_idle(self) -> bool:
+        if self.crowd.watches or self.crowd.waiting:
+            self._used_s = trio.current_time()
+        return trio.current_time() >= self._used_s + IDLE_S
+
+    async def _replay(self, cursor: Cursor) -> None:
+        """Hands on revisions until the followers can join the live cursor."""
+
+        def needs_no_history() -> bool:
+            return not cursor.followers or cursor.done >= self._live.begun or cursor.done + 1 in self._recent
+
+        while cursor.followers:
+            revision = self._recent.get(cursor.done + 1)
+            if cursor.done >= self._live.begun:
+                await self._join(cursor)
+            elif revision is not None:
+                await self._try(cursor, partial(cursor.hand_on, revision, self.space))
+            else:
+                await self._try(cursor, partial(self._read, cursor, needs_no_history))
+
+    async def _join(self, cursor: Cursor) -> None:
+        self._joining += 1
+        try:
+            for follower in list(cursor.followers):
+                await self.slices.spend()
+                if follower.cursor is cursor:
+                    cursor.remove(follower)
+                    self.follow(follower)
+        finally:
+            self._joining -= 1
+            self._resting.unpark()
+
+    async def _try(self, cursor: Cursor, advance: Callable[[], Awaitable[None]]) -> None:
+        """Advances a cursor. After an error it can go on: from its place, or from the oldest revision."""
+        try:
+            await advance()
+        except (Failure, QuorateError) as error:
+            is_gap = isinstance(error, (Compacted, Deleted))
+            if not is_gap and str(error) not in (Refusal.COMPACTED, Refusal.FUTURE):
+                await _pause(error)
+                return
+            state = await patiently(self.space.state)
+            await cursor.skip(max(state.oldest, cursor.done + 2))
+            if cursor is self._live and state.revision < cursor.done:  # The key space was deleted.
+                cursor.done = cursor.begun = state.revision
+                self._forget_recent(0)
+
+    async def _read(self, cursor: Cursor, is_over: Callable[[], bool]) -> None:
+        """Hands on the revisions of the history. Raises Failure and QuorateError."""
+        async with self.source.events(cursor.done) as events:
+            self.inner_watches += 1
+            try:
+                while not is_over():
+                    revision = Revision()
+                    while not revision.add(await events.next()):
+                        pass
+                    # The first revision of a key space has no events. A larger gap follows its deletion.
+                    if cursor.done > FIRST and revision.number > cursor.done + 2:
+                        raise refusal(Refusal.COMPACTED)
+                    if revision.number <= cursor.done:
+                        continue
+                    if cursor is self._live:
+                        await self._hand_on(revision)
+                    else:
+                        await cursor.hand_on(revision, self.space)
+            finally:
+                self.inner_watches -= 1
+
+    async def _hand_on(self, revision: Revision) -> None:
+        """Hands a new revision to the live followers, and keeps it for replays."""
+        while self._joining:
+            await self._resting.park()
+        if revision.number not in self._recent:
+            self._recent[revision.number] = revision
+            self._recent_bytes += revision.size
+            self._forget_recent(RECENT_BYTES_MAX)
+        await self._live.hand_on(revision, self.space)
+        for event, awaited in self._awaited.items():
+            if awaited <= revision.number:
+                event.set()
+
+    def _forget_recent(self, bytes_max: int) -> None:
+        while self._recent_bytes > bytes_max:
+            self._recent_bytes -= self._recent.popitem(last=False)[1].size

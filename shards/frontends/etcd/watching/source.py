@@ -1,0 +1,100 @@
+"""Where the feed gets the events of a key space: from this node's replica, or from another node.
+
+A node forwards calls, but no watches. So without a replica of the key space's group, it connects to a node
+that has one, as a client. Only its certificate can show there that it is a node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Final
+
+import trio
+
+from quorate.primitives.handles.watch import WatchPort
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.router.client.client import attach
+from quorate.router.client.driver import Soon
+from quorate.router.client.trio_driver import dial_tcp
+from quorate.router.links.link import ByteLink
+from quorate.shards.frontends.etcd.local_view import LocalView
+from quorate.shards.frontends.etcd.space import KeySpace
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.wire.status import Status
+
+CHECK_S: Final = 1.0
+"""How often the node checks that it can still get events."""
+NO_EVENTS: Final = (
+    "etcdserver: this node has no replica of the key space, and with access control it needs TLS to get"
+    " events from other nodes; use another endpoint, or give the nodes certificates"
+)
+
+
+class Source:
+    """The events of the key space of one namespace."""
+
+    def __init__(
+        self, view: LocalView, address: str, namespace: str, connect: Callable[[], ByteLink],
+        gate: Gate, soon: Soon,
+    ) -> None:
+        """``connect`` opens a connection to this node, which has ``address``, with the node's own rights."""
+        self._view: Final = view
+        self._address: Final = address
+        self._namespace: Final = namespace
+        self._connect: Final = connect
+        self._gate: Final = gate
+        self._soon: Final = soon
+        self.primitive: PrimitiveId | None = None
+        """The key space that was watched last."""
+        self._needing: Final[set[trio.CancelScope]] = set()
+
+    @asynccontextmanager
+    async def events(self, after: int) -> AsyncIterator[WatchPort]:
+        """The events after a revision, also a compacted one that is still kept. Raises Failure and
+        QuorateError. Each watch has a client of its own, since a watch that lags delays its client's calls.
+        """
+        async with attach([self._address], self._dial, name="etcd watches") as client:
+            client.driver.soon = self._soon
+            space = KeySpace(client, self._namespace)
+            async with await space.watch(after, is_kept=True) as events:
+                self.primitive = space.ref.primitive
+                yield events
+
+    async def _dial(self, address: str) -> ByteLink:
+        await trio.lowlevel.checkpoint()
+        if address == self._address:
+            return self._connect()
+        if self._view.driver is not None or not self._is_admitted():
+            raise ConnectionRefusedError("other nodes are reached through this one")
+        return await dial_tcp(address, self._gate.credentials)
+
+    def _is_admitted(self) -> bool:
+        """Whether other nodes serve this one as a client."""
+        return self._gate.credentials is not None or not self._gate.access().is_on
+
+    def _has_events(self) -> bool:
+        return self._is_admitted() or self._view.driver is not None
+
+    @contextmanager
+    def needed(self) -> Iterator[None]:
+        """A block that waits for events. It ends, and Failure is raised, if this node cannot get any."""
+        if self._has_events():
+            with trio.CancelScope() as scope:
+                self._needing.add(scope)
+                try:
+                    yield
+                finally:
+                    self._needing.remove(scope)
+            if not scope.cancelled_caught:
+                return
+        raise Failure(Status.UNAVAILABLE, NO_EVENTS)
+
+    async def run(self) -> None:
+        """Ends the blocks of :meth:`needed` when it has to, until cancelled."""
+        while True:
+            await trio.sleep(CHECK_S)
+            if self._needing and not self._has_events():
+                for scope in self._needing:
+                    scope.cancel()

@@ -1,0 +1,275 @@
+"""etcd's service Watch: many watches on one stream."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.etcd.space import KeySpace, State
+from quorate.shards.frontends.etcd.watching.backlog import Backlog
+from quorate.shards.frontends.etcd.watching.changes import PREVIOUS, PUTS, REMOVALS, Batch
+from quorate.shards.frontends.etcd.watching.cursors import Follower
+from quorate.shards.frontends.etcd.watching.feed import Feed
+from quorate.shards.frontends.etcd.watching.spans import end_of
+from quorate.shards.frontends.etcd.wire.messages import Message, decode
+from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.methods import Exchange
+
+WATCHES_MAX: Final = 100_000
+"""The watches of one stream."""
+REQUESTS_MAX: Final = 1000
+REQUESTS_BYTES_MAX: Final = 256 << 10
+"""A stream reads so much ahead. The requests that came together share one read of the present revision."""
+PROGRESS_WAIT_S: Final = 1.0
+"""A request for progress waits so long for the feed to reach the present revision."""
+_REQUEST_STEPS: Final = 5
+_NO_WATCH: Final = -1
+"""The id in answers that concern no watch, or all."""
+_NO_PUT: Final = 0
+_NO_DELETE: Final = 1
+_DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
+_EMPTY: Final = "mvcc: watcher range is empty"
+
+
+class _Watch(Follower):
+    """One watch."""
+
+    __slots__ = ("_is_divided", "_oldest", "_stream", "_wanted", "had_events", "key_bytes", "number")
+
+    def __init__(self, stream: _Stream, number: int, request: Message, start: int, oldest: int) -> None:
+        """Events of ``oldest``, the revision to which the history was compacted, have no previous entries, as
+        in etcd."""
+        key = request.key or b"\x00"
+        super().__init__(key, end_of(key, request.range_end), start, wants_previous=request.prev_kv)
+        self._stream: Final = stream
+        self.number: Final = number
+        self.key_bytes: Final = len(key) + len(request.range_end)
+        filters = request.filters
+        self._wanted: Final = PUTS * (_NO_PUT not in filters) + REMOVALS * (_NO_DELETE not in filters)
+        self._oldest: Final = oldest
+        self._is_divided: Final[bool] = request.fragment
+        self.had_events = False
+        """Whether it has had events since the last round of progress notices."""
+
+    def take(self, batch: Batch) -> bool:
+        """Sends the events that the watch wants."""
+        stream, wanted = self._stream, self._wanted
+        if stream.is_closed:
+            return False
+        if self.wants_previous and batch.revision > self._oldest:
+            wanted += PREVIOUS
+        if not stream.backlog.offer(batch, self.number, wanted, is_divided=self._is_divided):
+            stream.defer(self)
+            return False
+        first = batch.changes[0]
+        self.had_events |= len(batch.changes) > 1 or wanted & (REMOVALS if first.is_removed else PUTS) != 0
+        return True
+
+    def lost(self, oldest: int) -> None:
+        """Ends the watch as compacted."""
+        stream = self._stream
+        if not stream.is_closed:
+            stream.remove(self)
+            stream.backlog.tell(0, watch_id=self.number, canceled=True, compact_revision=oldest)
+
+
+class _Stream:
+    """The watches that one client has on one stream."""
+
+    def __init__(
+        self, exchange: Exchange, space: KeySpace, feed: Feed, nursery: trio.Nursery, progress_s: float
+    ) -> None:
+        self._exchange: Final = exchange
+        self._space: Final = space
+        self._feed: Final = feed
+        self._nursery: Final = nursery
+        self._progress_s: Final = progress_s
+        self.backlog: Final = Backlog(exchange, feed, nursery)
+        self.is_closed = False
+        self._watches: Final[dict[int, _Watch]] = {}
+        self._deferred: dict[_Watch, None] = {}
+        """Those that wait for room in the backlog."""
+        self._notified: Final[dict[_Watch, None]] = {}
+        """Those that have asked for progress notices."""
+        self._is_notifying = self._is_answering = self._is_resuming = False
+        self._next = 0
+        self._seen = 0
+        """The highest revision at which a watch was created."""
+        self._requests: list[Message] = []
+        self._requests_bytes = 0
+        self._receiving: Final = trio.lowlevel.ParkingLot()
+
+    async def run(self) -> None:
+        """Receives the client's requests. Its watches go on when it has sent all."""
+        while (data := await self._exchange.receive()) is not None:
+            self._requests.append(decode("WatchRequest", data))
+            self._requests_bytes += len(data)
+            if not self._is_answering:
+                self._is_answering = True
+                self._nursery.start_soon(self._answer)
+            if len(self._requests) >= REQUESTS_MAX or self._requests_bytes >= REQUESTS_BYTES_MAX:
+                await self._receiving.park()
+            await self._feed.slices.spend()
+        await trio.sleep_forever()
+
+    def remove(self, watch: _Watch) -> None:
+        """Ends a watch."""
+        del self._watches[watch.number]
+        self._deferred.pop(watch, None)
+        self._notified.pop(watch, None)
+        self._feed.leave(watch)
+        self._feed.crowd.remove_watch(watch.key_bytes)
+
+    async def close(self) -> None:
+        """Ends all watches. The nursery must have ended."""
+        self.backlog.close()
+        with trio.CancelScope(shield=True):
+            for watch in list(self._watches.values()):
+                await self._feed.slices.spend()
+                self.remove(watch)
+
+    # --- Requests -------------------------------------------------------------------------------------
+
+    async def _answer(self) -> None:
+        """Answers the requests that have come, in order."""
+        while self._requests:
+            requests, self._requests, self._requests_bytes = self._requests, [], 0
+            self._receiving.unpark()
+            present: State | Failure | None = None
+            for request in requests:
+                await self.backlog.room()
+                await self._feed.slices.spend(_REQUEST_STEPS)
+                if request.HasField("create_request"):
+                    present = present or await self._present()
+                    self._create(request.create_request, present)
+                elif request.HasField("cancel_request"):
+                    self._cancel(request.cancel_request.watch_id)
+                elif request.HasField("progress_request") and self._watches:
+                    present = present or await self._present()
+                    await self._progress(present.revision if isinstance(present, State) else 0)
+        self._is_answering = False
+
+    async def _present(self) -> State | Failure:
+        """The present state, or why the caller may not read it."""
+        try:
+            return await self._feed.state(self._space)
+        except Failure as failure:
+            return failure
+
+    def _create(self, request: Message, present: State | Failure) -> None:
+        """Begins a watch. Everything that was committed when its request came is before it."""
+        if isinstance(present, Failure):
+            self._refuse(0, present.text)
+            return
+        feed = self._feed
+        feed.begin(present.revision)
+        revision = max(present.revision, feed.latest)
+        objection = self._objection(request)
+        if objection:
+            self._refuse(revision, objection)
+            return
+        number = request.watch_id
+        if not number:
+            number = self._next
+            while number in self._watches:
+                number += 1
+        watch = _Watch(self, number, request, request.start_revision or revision + 1, present.oldest)
+        try:
+            feed.crowd.add_watch(watch.key_bytes, is_resumed=request.start_revision != 0)
+        except Failure as failure:
+            self._refuse(revision, failure.text)
+            return
+        if not request.watch_id:
+            self._next = number + 1
+        self._watches[number] = watch
+        self._seen = max(self._seen, revision)
+        self.backlog.tell(revision, watch_id=number, created=True)
+        if watch.following < present.oldest:
+            watch.lost(present.oldest)
+            return
+        feed.follow(watch)
+        if request.progress_notify:
+            self._notified[watch] = None
+            if not self._is_notifying:
+                self._is_notifying = True
+                self._nursery.start_soon(self._notify)
+
+    def _objection(self, request: Message) -> str:
+        """Why a watch cannot be created on this stream; empty if it can."""
+        if request.start_revision < 0:
+            return Refusal.COMPACTED
+        if request.range_end not in (b"", b"\x00") and request.range_end <= (request.key or b"\x00"):
+            return _EMPTY
+        if request.watch_id and request.watch_id in self._watches:
+            return _DUPLICATE
+        return TOO_MANY_REQUESTS if len(self._watches) >= WATCHES_MAX else ""
+
+    def _refuse(self, revision: int, reason: str) -> None:
+        self.backlog.tell(revision, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=reason)
+
+    def _cancel(self, number: int) -> None:
+        watch = self._watches.get(number)
+        if watch is not None:
+            self.remove(watch)
+            self.backlog.tell(max(self._seen, self._feed.latest), watch_id=number, canceled=True)
+
+    # --- Progress -------------------------------------------------------------------------------------
+
+    async def _progress(self, present: int) -> None:
+        """Tells up to which revision all watches of the stream have everything. Clients trust that, and ask
+        again while some watch is behind."""
+        feed = self._feed
+        await feed.slices.spend(len(self._watches) // 10)
+        with trio.move_on_after(PROGRESS_WAIT_S):
+            await feed.reached(max(present, feed.latest))
+        if feed.revision >= self._seen and all(map(feed.is_current, self._watches.values())):
+            self.backlog.tell(feed.revision, watch_id=_NO_WATCH)
+
+    async def _notify(self) -> None:
+        """Tells the revision now and then to the watches that have asked for it, unless they got events."""
+        feed = self._feed
+        while True:
+            await trio.sleep(self._progress_s)
+            for watch in list(self._notified):
+                await self.backlog.room()
+                await feed.slices.spend()
+                if not watch.had_events and feed.is_current(watch):
+                    self.backlog.tell(feed.revision, watch_id=watch.number)
+                watch.had_events = False
+
+    # --- Slow clients ---------------------------------------------------------------------------------
+
+    def defer(self, watch: _Watch) -> None:
+        """Has a watch go on when the client has read the present backlog."""
+        self._deferred[watch] = None
+        if not self._is_resuming:
+            self._is_resuming = True
+            self.backlog.then(self._resume)
+
+    async def _resume(self) -> None:
+        self._is_resuming = False
+        for watch in list(self._deferred):
+            await self._feed.slices.spend()
+            if watch in self._deferred:
+                del self._deferred[watch]
+                self._feed.follow(watch)
+
+
+async def serve_watches(exchange: Exchange, space: KeySpace, feed: Feed, progress_s: float) -> None:
+    """Serves a stream of watches until it is cancelled. ``space`` has the caller's rights. ``progress_s`` is
+    the interval of progress notices."""
+    stream: _Stream | None = None
+    try:
+        async with trio.open_nursery() as nursery:
+            stream = _Stream(exchange, space, feed, nursery, progress_s)
+            try:
+                with feed.source.needed():
+                    await stream.run()
+            finally:
+                stream.is_closed = True
+    finally:
+        if stream is not None:
+            await stream.close()

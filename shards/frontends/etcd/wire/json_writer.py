@@ -1,0 +1,103 @@
+"""Writes etcd's messages as JSON, as etcd's own gateway does: numbers of 64 bits are texts, bytes are base64,
+and members of enumerations have names. Fields without a value are left out.
+
+It reads the encoded message itself, since ``protobuf`` cannot convert one in slices."""
+
+from __future__ import annotations
+
+import json
+from binascii import b2a_base64
+from typing import Final
+
+from quorate.shards.frontends.etcd.wire.messages import ENUMERATIONS, FIELDS, Field
+from quorate.shards.frontends.etcd.wire.varints import read_varint
+
+SLICE_FIELDS: Final = 2000
+SLICE_BYTES: Final = 256 * 1024
+"""A slice ends after so many fields, or so much of the message."""
+_BY_NUMBER: Final[dict[str, dict[int, Field]]] = {
+    kind: {field.number: field for field in fields} for kind, fields in FIELDS.items()
+}
+
+
+class _Level:
+    """A message that is being written."""
+
+    __slots__ = ("end", "fields", "is_in_list", "last")
+
+    def __init__(self, kind: str, end: int) -> None:
+        self.fields: Final = _BY_NUMBER[kind]
+        self.end: Final = end
+        self.last = 0
+        """The number of the last field that was written."""
+        self.is_in_list = False
+
+    def before(self, field: Field) -> bytes:
+        """What precedes a value of the field."""
+        if self.is_in_list and field.number == self.last:
+            return b","
+        gap = "]," if self.is_in_list else "," if self.last else ""
+        self.last, self.is_in_list = field.number, field.is_list
+        bracket = "[" if field.is_list else ""
+        return f'{gap}"{field.name}":{bracket}'.encode()
+
+
+class JsonWriter:
+    """Writes one message of the node. The members of each list in it must follow one another."""
+
+    __slots__ = ("_at", "_data", "_levels")
+
+    def __init__(self, kind: str, data: bytes) -> None:
+        self._data: Final = data
+        self._at = 0
+        self._levels: Final[list[_Level]] = [_Level(kind, len(data))]
+
+    @property
+    def is_done(self) -> bool:
+        """Whether :meth:`next` has returned everything."""
+        return not self._levels
+
+    def next(self) -> bytes:
+        """Returns the next slice."""
+        data, at, levels = self._data, self._at, self._levels
+        out = [b"" if at else b"{"]
+        left, last = SLICE_FIELDS, at + SLICE_BYTES
+        while levels:
+            level = levels[-1]
+            if at >= level.end:
+                out.append(b"]}" if level.is_in_list else b"}")
+                levels.pop()
+                continue
+            if not left or at >= last:
+                break
+            left -= 1
+            tag, at = read_varint(data, at)
+            value, at = read_varint(data, at)  # A number, or a length: etcd's messages have nothing else.
+            end = at + value if tag & 7 == 2 else at
+            field = level.fields.get(tag >> 3)
+            if field is not None and field.kind in _BY_NUMBER:
+                out += (level.before(field), b"{")
+                levels.append(_Level(field.kind, end))
+                continue
+            if field is not None and (value or field.is_list):
+                out += (level.before(field), _plain(field.kind, value, data[at:end]))
+            at = end
+        self._at = at
+        return b"".join(out)
+
+
+def _plain(kind: str, number: int, data: bytes) -> bytes:
+    """The value of a field that is no message."""
+    if kind == "bytes":
+        return b'"' + b2a_base64(data, newline=False) + b'"'
+    if kind == "int":
+        return f'"{number - (1 << 64) if number >> 63 else number}"'.encode()
+    if kind == "uint":
+        return f'"{number}"'.encode()
+    if kind == "bool":
+        return b"true"
+    if kind == "text":
+        return json.dumps(data.decode()).encode()
+    if kind in ENUMERATIONS and number < len(ENUMERATIONS[kind]):
+        return f'"{ENUMERATIONS[kind][number]}"'.encode()
+    return str(number).encode()

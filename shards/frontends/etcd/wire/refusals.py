@@ -1,0 +1,83 @@
+"""etcd's refusals: clients compare both their codes and their texts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import (
+    CommandRefused,
+    Compacted,
+    DiskFull,
+    OutcomeUnknown,
+    Overloaded,
+    PermissionDenied,
+    QuorateError,
+    QuotaExceeded,
+    Retry,
+    TooLarge,
+    UpgradeNeeded,
+)
+from quorate.primitives.types.etcd.machine_alarms import CORRUPT_TEXT
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.grpc.calls import Failure
+from quorate.shards.frontends.grpc.wire.status import Status
+
+AUTH_FAILED: Final = "etcdserver: authentication failed, invalid user ID or password"
+AUTH_NOT_ENABLED: Final = "etcdserver: authentication is not enabled"
+BAD_SORT: Final = "etcdserver: invalid sort option"
+BAD_TOKEN: Final = "etcdserver: invalid auth token"
+PERMISSION_DENIED: Final = "etcdserver: permission denied"
+TIMED_OUT: Final = "etcdserver: request timed out"
+TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
+STOPPED: Final = "etcdserver: server stopped"
+NO_SPACE: Final = "etcdserver: mvcc: database space exceeded"
+
+_CODES: Final = {
+    Refusal.COMPACTED: Status.OUT_OF_RANGE, Refusal.FUTURE: Status.OUT_OF_RANGE,
+    Refusal.TTL_TOO_LARGE: Status.OUT_OF_RANGE, Refusal.LEASE_NOT_FOUND: Status.NOT_FOUND,
+    Refusal.LEASE_EXISTS: Status.FAILED_PRECONDITION, AUTH_NOT_ENABLED: Status.FAILED_PRECONDITION,
+    BAD_TOKEN: Status.UNAUTHENTICATED, PERMISSION_DENIED: Status.PERMISSION_DENIED,
+    NO_SPACE: Status.RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS: Status.RESOURCE_EXHAUSTED,
+    TIMED_OUT: Status.UNAVAILABLE, CORRUPT_TEXT: Status.DATA_LOSS,
+}
+"""Those that are not INVALID_ARGUMENT."""
+
+
+def refusal(text: str) -> Failure:
+    """The failure with one of etcd's texts."""
+    return Failure(_CODES.get(text, Status.INVALID_ARGUMENT), text)
+
+
+def elsewhere(what: str, command: str) -> Failure:
+    """Refuses what only Quorate's own commands can do."""
+    return Failure(Status.UNIMPLEMENTED, f"etcdserver: {what} is not served here: use `quorate {command}`")
+
+
+def is_crowd(error: BaseException) -> bool:
+    """Whether a call was refused only because of other calls, and can wait for its turn."""
+    return isinstance(error, Overloaded) and not isinstance(error, (DiskFull, QuotaExceeded))
+
+
+def failure_of(error: QuorateError | trio.TooSlowError) -> Failure:
+    """What an error of the cluster is to a client of etcd."""
+    if isinstance(error, CommandRefused):
+        return refusal(str(error))
+    if isinstance(error, Compacted):
+        return refusal(Refusal.COMPACTED)
+    if isinstance(error, PermissionDenied):
+        return refusal(PERMISSION_DENIED)
+    if isinstance(error, TooLarge):
+        return refusal(Refusal.TOO_LARGE)
+    if isinstance(error, (DiskFull, QuotaExceeded)):
+        return refusal(NO_SPACE)
+    if isinstance(error, Overloaded):
+        return refusal(TOO_MANY_REQUESTS)
+    if isinstance(error, UpgradeNeeded):
+        return Failure(Status.FAILED_PRECONDITION, f"etcdserver: {error}")
+    if isinstance(error, OutcomeUnknown):
+        return Failure(Status.UNAVAILABLE, f"{TIMED_OUT}, possibly due to previous leader failure")
+    if isinstance(error, trio.TooSlowError) or error.retry == Retry.SAFE:
+        return refusal(TIMED_OUT)
+    return Failure(Status.UNKNOWN, f"etcdserver: {error}")

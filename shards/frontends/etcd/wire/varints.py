@@ -1,0 +1,33 @@
+"""The numbers of Protocol Buffers, for the few messages that are so frequent that they are read and written
+by hand."""
+
+from __future__ import annotations
+
+from quorate.shards.frontends.grpc.calls import Malformed
+
+
+def varint(number: int) -> bytes:
+    """Encodes a number. Negative ones take ten bytes."""
+    if 0 <= number < 0x80:
+        return bytes((number,))
+    number &= 0xFFFFFFFFFFFFFFFF
+    out = bytearray()
+    while number > 0x7F:
+        out.append(number & 0x7F | 0x80)
+        number >>= 7
+    out.append(number)
+    return bytes(out)
+
+
+def read_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Reads a number, and returns it with the place behind it."""
+    number = shift = 0
+    while True:
+        if at >= len(data) or shift > 63:
+            raise Malformed("a number that does not end")
+        byte = data[at]
+        at += 1
+        number |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            return number & 0xFFFFFFFFFFFFFFFF, at
+        shift += 7

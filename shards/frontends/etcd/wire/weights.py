@@ -1,0 +1,99 @@
+"""What a request may cost, found before it is decoded: the number of its parts, and the size of its answer.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.etcd.wire.messages import FIELDS
+from quorate.shards.frontends.etcd.wire.varints import read_varint
+from quorate.shards.frontends.grpc.calls import Failure, Malformed
+from quorate.shards.frontends.grpc.wire.status import Status
+
+PARTS_MAX: Final = 65_536
+"""The most fields and members of lists in a request, with all that it contains."""
+DEPTH_MAX: Final = 100
+ANY: Final = 1 << 32
+"""Stands for any number of entries."""
+_ANSWERED: Final[dict[str, int]] = {"LeaseLeasesRequest": ANY, "LeaderRequest": 1}
+"""The entries in the answers to requests whose fields do not matter."""
+_INNER: Final[dict[str, dict[int, str]]] = {
+    kind: {field.number: field.kind for field in fields if field.kind in FIELDS or field.is_list}
+    for kind, fields in FIELDS.items()
+}
+"""By message and number: the types of the fields that have parts."""
+
+
+def too_many_parts(kind: str) -> Failure:
+    """What etcd says about such a request."""
+    text = Refusal.TOO_MANY_STEPS if kind == "TxnRequest" else Refusal.TOO_LARGE
+    return Failure(Status.INVALID_ARGUMENT, text)
+
+
+def check_parts(path: bytes, message: bytes) -> None:
+    """Raises Failure if the request to a method has too many parts. May raise Malformed."""
+    if len(message) > PARTS_MAX:
+        Weight(path, message)
+
+
+class Weight:
+    """That of one request."""
+
+    __slots__ = ("_kind", "_parts", "entries", "is_local")
+
+    def __init__(self, path: bytes, message: bytes) -> None:
+        """``path`` names the method. Raises Failure if the message has too many parts, and Malformed."""
+        kind = path.rpartition(b"/")[2].decode("latin-1") + "Request"
+        self._kind: Final = kind
+        self._parts = 0
+        self.entries = _ANSWERED.get(kind, 0)
+        """The most entries that the answer can have."""
+        self.is_local = False
+        """Whether the request is a range that needs no leader."""
+        if kind in _INNER:  # Other methods take only a few plain fields.
+            self._walk(kind, message, 0, len(message), 0)
+
+    def _walk(self, kind: str, data: bytes, at: int, end: int, depth: int) -> None:
+        if depth > DEPTH_MAX:
+            raise Malformed(f"messages are nested more than {DEPTH_MAX} deep")
+        inner = _INNER[kind]
+        given = 0  # A bit for each of the first fields that is not empty.
+        third = 0  # The value of field 3.
+        while at < end:
+            self._parts += 1
+            tag, at = read_varint(data, at)
+            number, form, value = tag >> 3, tag & 7, 0
+            if form == 0 or form == 2:
+                value, at = read_varint(data, at)
+            elif form == 1 or form == 5:
+                at += 8 if form == 1 else 4
+            if form == 2:
+                start, at = at, at + value
+                if at > end:
+                    raise Malformed("a field is cut off")
+                if number in inner:
+                    if inner[number] in _INNER:
+                        self._walk(inner[number], data, start, at, depth + 1)
+                    else:
+                        self._parts += value  # A packed list.
+            if self._parts > PARTS_MAX:
+                raise too_many_parts(self._kind)
+            if number < 16:
+                given = given | 1 << number if value else given & ~(1 << number)
+            if number == 3:
+                third = value
+        self._count(kind, given, third, depth)
+
+    def _count(self, kind: str, given: int, third: int, depth: int) -> None:
+        has_second = bool(given & 1 << 2)
+        if kind == "RangeRequest":  # 2: range_end, 3: limit, 7: serializable, 9: count_only
+            self.is_local = not depth and bool(given & 1 << 7)
+            if not given & 1 << 9:
+                self.entries += min(third or ANY, ANY) if has_second else 1
+        elif kind == "DeleteRangeRequest" and third:  # 2: range_end, 3: prev_kv
+            self.entries += ANY if has_second else 1
+        elif kind == "PutRequest" and given & 1 << 4:  # prev_kv
+            self.entries += 1
+        elif kind == "LeaseTimeToLiveRequest" and has_second:  # keys
+            self.entries += ANY

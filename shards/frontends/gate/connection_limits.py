@@ -1,0 +1,59 @@
+"""The limits of client connections at every port, and their counts by address and by user."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+GREETING_S: Final = 5.0
+"""A client has this long for its TLS handshake and its greeting together."""
+UNAUTHENTICATED_MAX: Final = 4096
+"""Connections of a port whose callers are not identified."""
+UNAUTHENTICATED_BYTES_MAX: Final = 16 << 20
+"""Their unfinished requests and unread answers together."""
+LINGERING_MAX: Final = 64
+"""So many of them may make calls, such as health checks, and stay longer than a greeting takes."""
+UNAUTHENTICATED_CALLS_MAX: Final = 16
+UNAUTHENTICATED_CALL_BYTES_MAX: Final = 4096
+"""One of them may have so many calls under way, each with so many bytes: enough to log in."""
+UNREAD_BYTES_MAX: Final = 1 << 20
+"""If a client leaves more answers than this unread, the node stops reading its requests."""
+UNREAD_S: Final = 40.0
+"""If it then reads none of them for this time, its connection is closed."""
+
+
+class ClientLimits(NamedTuple):
+    """How many connections of clients a port takes."""
+
+    all: int
+    per_address: int | None = None
+    per_user: int | None = None
+
+
+class ConnectionLimit:
+    """How many connections each address, or each user, may have at a time."""
+
+    __slots__ = ("_counts", "most")
+
+    def __init__(self, most: int | None) -> None:
+        """None: there is no limit."""
+        self.most: Final = most
+        self._counts: dict[str, int] = {}
+
+    def take(self, name: str) -> bool:
+        """Counts another connection. False: ``name`` has as many as it may. An empty name has no limit."""
+        if not name or self.most is None:
+            return True
+        count = self._counts.get(name, 0)
+        if count >= self.most:
+            return False
+        self._counts[name] = count + 1
+        return True
+
+    def release(self, name: str) -> None:
+        """A connection that :meth:`take` has counted is closed."""
+        if name and self.most is not None:
+            count = self._counts[name] - 1
+            if count:
+                self._counts[name] = count
+            else:
+                del self._counts[name]

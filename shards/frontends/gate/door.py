@@ -1,0 +1,350 @@
+"""The connections of one port: how many there may be, and what an unauthenticated one may cost.
+
+The door never lets unauthenticated connections keep a user out. If it needs room, it closes the oldest of
+them: a user's connection is admitted within a few round trips, so it is never the oldest for long.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, NoReturn
+
+import trio
+
+from quorate.router.addresses import counted_host
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import plain_reason
+from quorate.router.links.link import SocketLink
+from quorate.router.links.network import Poller, Transfer
+from quorate.router.links.tlslink import accept_secured
+from quorate.router.tls.certificates import REVOKED
+from quorate.router.tls.x509 import Certificate
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Cause, Denial
+from quorate.shards.frontends.gate.accepting import accept_all
+from quorate.shards.frontends.gate.connection_limits import (
+    GREETING_S,
+    LINGERING_MAX,
+    UNAUTHENTICATED_BYTES_MAX,
+    UNAUTHENTICATED_MAX,
+    ClientLimits,
+    ConnectionLimit,
+)
+from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
+from quorate.shards.frontends.gate.refused_clients import RefusedClients
+from quorate.shards.frontends.gate.relayed import relayed_caller
+from quorate.shards.runtime.process.faults import Contained
+
+_REVOKED: Final = Denial(Cause.CERTIFICATE, REVOKED)
+_DISPLACED: Final = Denial(
+    Cause.CROWDED, "the port has too many unauthenticated connections, and closes the oldest"
+)
+_CHECKS: Final = 5
+"""How often the door checks for late connections within the time for a greeting."""
+
+
+class Visit:
+    """One connection, from its arrival to its end."""
+
+    __slots__ = (
+        "address", "certificate", "end", "has_called", "is_greeted", "shown", "since_s", "user", "wait",
+    )
+
+    def __init__(self, shown: Caller, end: Callable[[Denial], object]) -> None:
+        self.shown = shown
+        """What the connection itself says about the caller: its address and certificate."""
+        self.end = end
+        """Closes the connection. Each port replaces it by a function that says why in its protocol."""
+        self.certificate: Certificate | None = None
+        self.address = self.user = ""
+        """The names under which the door counts it; empty if it does not."""
+        self.since_s = trio.current_time()
+        self.is_greeted = False
+        """Whether the port has seen its protocol. If that takes too long, the door closes the connection."""
+        self.has_called = False
+        self.wait: trio.CancelScope | None = None
+        """Around its wait for the gate, so that a closed connection leaves no task behind."""
+
+
+class Entrance(NamedTuple):
+    """How a port takes connections."""
+
+    serve: Callable[[Any, Transfer, Visit], object]
+    """Takes the stream of a connection after its TLS handshake, with what reads and writes it."""
+    refusal: Callable[[Denial], bytes]
+    """What a client gets that the port does not serve at all."""
+    transfer: Transfer
+    poller: Poller | None
+    may_use_tls_1_2: bool = False
+
+
+@uninterrupted
+class Door:
+    """The connections of one port."""
+
+    def __init__(self, gate: Gate, name: str, limits: ClientLimits, greeting_s: float = GREETING_S) -> None:
+        """``name`` is for messages, such as "the port for etcd"."""
+        self.gate: Final = gate
+        self.limits: Final = limits
+        self.greeting_s: Final = greeting_s
+        self.refused: Final = RefusedClients()
+        self._name: Final = name
+        self._addresses: Final = ConnectionLimit(limits.per_address)
+        self._users: Final = ConnectionLimit(limits.per_user)
+        self._visits: Final[dict[Visit, None]] = {}
+        self._unauthenticated: Final[OrderedDict[Visit, None]] = OrderedDict()
+        """Oldest first."""
+        # A standby cannot tell which of its connections to close, and it has fewer than this process. So this
+        # door has to close them before the standby is full.
+        share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
+        self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
+        self._kept: Final[OrderedDict[Visit, int]] = OrderedDict()
+        """The bytes that the port keeps for each of them, if any."""
+        self._kept_bytes = 0
+        self._timer: Final = trio.lowlevel.ParkingLot()
+        gate.revocations.append(self._drop_revoked)
+
+    @property
+    def connections(self) -> int:
+        """The number of open connections, including those in their handshake."""
+        return len(self._visits)
+
+    # --- The steps of a visit -------------------------------------------------------------------------
+
+    def enter(self, shown: Caller, end: Callable[[Denial], object]) -> Visit:
+        """Counts a new connection. Raises :class:`Denied` if there is no room."""
+        if len(self._visits) >= self.limits.all and not self._make_room():
+            denial = Denial(Cause.CROWDED, f"{self._name} already has {self.limits.all} clients")
+            self.refused.note_crowded(denial.text)
+            raise Denied(denial)
+        visit = Visit(shown, end)
+        self._visits[visit] = None
+        self.doubt(visit)
+        return visit
+
+    def count_address(self, visit: Visit) -> None:
+        """Applies the limits for each address and user. Clients inside the process skip this, since their
+        callers are counted at another port. Raises :class:`Denied`."""
+        address = counted_host(visit.shown.address)
+        while not self._addresses.take(address):
+            if not self._make_room(address):
+                raise self._too_many(visit.shown, address, self._addresses)
+        visit.address = address
+
+    def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
+        """The connection uses TLS, and its client has shown this certificate. Returns why it is refused."""
+        visit.certificate = certificate
+        if certificate is None:
+            visit.shown = visit.shown._replace(needs_token=True)
+        else:
+            visit.shown = visit.shown._replace(user=certificate.name, is_trusted=certificate.is_for_servers)
+        return REVOKED if self._is_revoked(visit) else None
+
+    async def decide(
+        self, visit: Visit, shown: Caller, token: str, *, needs_news: bool = True
+    ) -> Caller | Denial | None:
+        """Like :meth:`Gate.decide`, but returns None as soon as the connection is closed."""
+        if visit in self._visits:
+            with trio.CancelScope() as visit.wait:
+                found = await self.gate.decide(shown, token, needs_news=needs_news)
+                if visit in self._visits:
+                    return found
+        return None
+
+    def admit(self, visit: Visit, caller: Caller, lapse: Callable[[Denial], object]) -> None:
+        """The gate has identified the connection's caller. When that caller is no longer served, the
+        connection is unauthenticated again, and ``lapse`` is called. Raises :class:`Denied`."""
+        if visit not in self._visits:
+            raise Denied(_DISPLACED)
+        if visit.address and caller.user != visit.user:
+            if not self._users.take(caller.user):
+                raise self._too_many(caller, repr(caller.user), self._users)
+            self._users.release(visit.user)
+            visit.user = caller.user
+        self.gate.issue(visit, Pass(caller, None, partial(self._lapse, visit, lapse)))
+        self.weigh(visit, 0)
+        self._unauthenticated.pop(visit, None)
+
+    def doubt(self, visit: Visit) -> None:
+        """Counts a connection as the newest unauthenticated one."""
+        if visit not in self._visits:
+            return
+        self.gate.release(visit)
+        self._users.release(visit.user)
+        visit.user, visit.since_s = "", trio.current_time()
+        self._unauthenticated[visit] = None
+        self._unauthenticated.move_to_end(visit)
+        if len(self._unauthenticated) > self._unauthenticated_max:
+            self._make_room()
+        self._timer.unpark()
+
+    def weigh(self, visit: Visit, size: int) -> None:
+        """The port now keeps so many bytes for an unauthenticated connection. May close any such one."""
+        if visit not in self._unauthenticated:
+            return
+        self._kept_bytes += size - self._kept.get(visit, 0)
+        if size:
+            self._kept[visit] = size
+        else:
+            self._kept.pop(visit, None)
+        if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has ended. Closing all others would not help.
+            self.end(visit, _DISPLACED)
+        while self._kept_bytes > UNAUTHENTICATED_BYTES_MAX:
+            self.end(next(iter(self._kept)), _DISPLACED)
+
+    def leave(self, visit: Visit) -> None:
+        """The connection is closed. May be called again."""
+        if visit in self._visits:
+            del self._visits[visit]
+            self._unauthenticated.pop(visit, None)
+            self._kept_bytes -= self._kept.pop(visit, 0)
+            self._addresses.release(visit.address)
+            self._users.release(visit.user)
+            self.gate.release(visit)
+            if visit.wait is not None:
+                visit.wait.cancel()
+
+    # --- Refusals -------------------------------------------------------------------------------------
+
+    def refuse(self, visit: Visit, denial: Denial, token: str = "") -> Denied:
+        """Records that a connection is refused for what its client has shown."""
+        if denial.cause != Cause.NO_NEWS:
+            self.refused.note_failed(visit.shown.address, denial.text, visit.shown.user)
+        return self.gate.refuse(visit.shown, denial, token=token)
+
+    def end(self, visit: Visit, denial: Denial) -> None:
+        """Closes a connection that the door does not want any more."""
+        if visit not in self._visits:
+            return
+        self.leave(visit)
+        if denial.cause == Cause.CROWDED:
+            self.refused.note_crowded(denial.text)
+        elif denial.cause == Cause.LATE:
+            self.refused.note_failed(visit.shown.address, denial.text, visit.shown.user)
+        else:
+            self.refuse(visit, denial)
+        with Contained(f"closing a connection to {self._name}"):
+            visit.end(denial)
+
+    def _too_many(self, caller: Caller, who: str, limit: ConnectionLimit) -> Denied:
+        text = f"{who} already has {limit.most} connections to {self._name}"
+        self.refused.note_crowded(text)
+        return self.gate.refuse(caller, Denial(Cause.CROWDED, text))
+
+    def _lapse(self, visit: Visit, lapse: Callable[[Denial], object], denial: Denial) -> None:
+        self.doubt(visit)
+        lapse(denial)
+
+    def _make_room(self, address: str = "") -> bool:
+        """Closes the oldest unauthenticated connection, or that of an address. False if there is none."""
+        oldest = next((one for one in self._unauthenticated if address in ("", one.address)), None)
+        if oldest is not None:
+            self.end(oldest, _DISPLACED)
+        return oldest is not None
+
+    def _is_revoked(self, visit: Visit) -> bool:
+        credentials, certificate = self.gate.credentials, visit.certificate
+        return credentials is not None and certificate is not None and credentials.is_revoked(certificate)
+
+    def _drop_revoked(self) -> None:
+        for visit in [one for one in self._visits if self._is_revoked(one)]:
+            self.end(visit, _REVOKED)
+
+    # --- Tasks ----------------------------------------------------------------------------------------
+
+    async def run(self, listeners: Sequence[trio.abc.Listener[Any]], entrance: Entrance) -> NoReturn:
+        """Accepts connections, and closes the late ones, until cancelled. Closes ``listeners``."""
+        is_plain = self.gate.credentials is None and not self.gate.relay_key
+        async with trio.open_nursery() as nursery:
+            accept = partial(self._accept, entrance, None if is_plain else nursery)
+            for listener in listeners:
+                nursery.start_soon(accept_all, listener, entrance.poller if is_plain else None, accept)
+            while True:
+                if not self._unauthenticated:
+                    await self._timer.park()
+                await trio.sleep(self.greeting_s / _CHECKS)
+                self._end_late()
+        raise AssertionError("only a cancellation ends the loop")
+
+    def _end_late(self) -> None:
+        due_s = trio.current_time() - self.greeting_s
+        old = [visit for visit in self._unauthenticated if visit.since_s <= due_s]
+        late = Denial(Cause.LATE, f"the client sent no greeting within {self.greeting_s:g} s")
+        for visit in old:
+            if not visit.is_greeted:
+                self.end(visit, late)
+        # Clients of etcd keep a connection to each node, and may never call there. They would dial again.
+        for visit in [one for one in old if one.has_called][:-LINGERING_MAX]:
+            self.end(visit, _DISPLACED)
+
+    def _accept(self, entrance: Entrance, nursery: trio.Nursery | None, stream: Any, host: str) -> None:
+        """Without a ``nursery`` the connection has no handshake, and needs no task."""
+        if nursery is None:
+            visit = self._entered(entrance, stream, host, lambda denial: stream.socket.close())
+            if visit is not None and self._is_counted(entrance, stream, visit):
+                entrance.serve(stream, entrance.transfer, visit)
+            return
+        scope = trio.CancelScope()
+        visit = self._entered(entrance, stream, host, lambda denial: scope.cancel())
+        if visit is not None:
+            nursery.start_soon(self._shake_hands, entrance, stream, visit, scope)
+
+    def _entered(
+        self, entrance: Entrance, stream: Any, host: str, end: Callable[[Denial], object]
+    ) -> Visit | None:
+        try:
+            return self.enter(Caller(host), end)
+        except Denied as denied:
+            self._turn_away(entrance, stream, denied.denial)
+            return None
+
+    def _is_counted(self, entrance: Entrance, stream: Any, visit: Visit) -> bool:
+        try:
+            self.count_address(visit)
+        except Denied as denied:
+            self.leave(visit)
+            self._turn_away(entrance, stream, denied.denial)
+            return False
+        return True
+
+    def _turn_away(self, entrance: Entrance, stream: Any, denial: Denial) -> None:
+        link = SocketLink(stream, entrance.transfer)
+        if self.gate.credentials is None:  # Over TLS, saying why would cost as much as serving the client.
+            link.send(entrance.refusal(denial))
+        link.close()
+
+    async def _shake_hands(
+        self, entrance: Entrance, stream: Any, visit: Visit, scope: trio.CancelScope
+    ) -> None:
+        is_served = False
+        try:
+            with Contained(f"a connection to {self._name}"), scope:
+                transfer = await self._secured(entrance, stream, visit)
+                if transfer is not None and visit in self._visits:
+                    entrance.serve(stream, transfer, visit)
+                    is_served = True
+        finally:
+            if not is_served:
+                self.leave(visit)
+                stream.socket.close()
+
+    async def _secured(self, entrance: Entrance, stream: Any, visit: Visit) -> Transfer | None:
+        """Finds the caller's address and certificate. None if the connection is refused or lost."""
+        credentials, transfer = self.gate.credentials, entrance.transfer
+        try:
+            if self.gate.relay_key:
+                visit.shown = await relayed_caller(stream, visit.shown, self.gate.relay_key)
+            if visit not in self._visits or not self._is_counted(entrance, stream, visit):
+                return None
+            if credentials is not None:
+                transfer = await accept_secured(
+                    stream, transfer, credentials, self.greeting_s, accepts_tokens=True,
+                    refused=lambda text: entrance.refusal(Denial(Cause.CERTIFICATE, text)),
+                    check=partial(self.certify, visit), is_for_etcd=entrance.may_use_tls_1_2,
+                )
+        except OSError as error:
+            self.refuse(visit, Denial(Cause.CERTIFICATE, plain_reason(error)))
+            return None
+        return transfer

@@ -1,0 +1,127 @@
+"""How a node connects to another one for a caller, and how that node reads it.
+
+The greeting has the caller's address, and a text with its user in place of a token. The text is no secret. It
+counts only with a node's certificate, whose rights it narrows to those of the user. Without TLS a node cannot
+prove that it is one, so it sends the caller's own token.
+
+An older release ignores the text, and would give the caller a node's rights. So the connection is used only
+if the node that answers is known to narrow them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+from urllib.parse import quote, unquote
+
+from quorate.primitives.errors import ProtocolError
+from quorate.router.addresses import split_address
+from quorate.router.client.driver import CONNECT_SECONDS
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import SYSTEM, NetworkStream, Transfer, open_stream
+from quorate.router.links.tlslink import TlsTransfer, dial_secured
+from quorate.router.tls.certificates import Credentials
+from quorate.router.wire.connection import (
+    Hello,
+    Welcome,
+    decode_hello,
+    decode_refused,
+    decode_welcome,
+    encode_hello,
+)
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, Splitter
+from quorate.shards.engine.access.audit import SHOWN_CHARS_MAX, Caller
+from quorate.shards.engine.access.control import DENIED
+from quorate.shards.runtime.process.faults import faults
+
+ON_BEHALF: Final = "quorate_for_"
+TOO_OLD: Final = (
+    "a node that may run an older release is not asked for callers of --grpc, since it would not apply their "
+    "rights; upgrade all nodes"
+)
+NOT_SERVED: Final = (
+    "another node refuses a caller of --grpc, so its watches there wait; unless the caller's token has just "
+    "ended, upgrade that node, or give it its certificate"
+)
+
+
+def on_behalf_of(caller: Caller) -> str:
+    """The text for a caller that this node has identified."""
+    return f"{ON_BEHALF}{caller.token}:{quote(caller.user)}"
+
+
+def introduced(shown: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller, str]:
+    """The caller and the token of a greeting. ``is_from_node``: the connection comes from a program that may
+    name its caller's address. A node's certificate always allows that."""
+    caller, token = shown, hello.token
+    if shown.is_trusted and token.startswith(ON_BEHALF):
+        id, _, user = token.removeprefix(ON_BEHALF).partition(":")
+        caller, token = Caller(shown.address, unquote(user), id, via=shown.via), ""
+    if hello.caller_address and (is_from_node or shown.is_trusted):
+        caller = caller._replace(address=hello.caller_address[:SHOWN_CHARS_MAX], via=shown.address)
+    return caller, token
+
+
+async def dial_for(
+    caller: Caller, token: str, address: str, credentials: Credentials | None,
+    narrows: Callable[[Welcome], bool],
+) -> SocketLink:
+    """Connects to the node at ``address`` for a client that acts for ``caller``, whose token is ``token``.
+    ``narrows`` says whether the node with a greeting understands the text. Raises ``OSError``."""
+    try:
+        host, port = split_address(address)
+    except ValueError as error:  # A node may advertise an invalid address.
+        raise ConnectionRefusedError(str(error)) from error
+    dial = partial(open_stream, host, port, CONNECT_SECONDS)
+    stream, transfer = await dial_secured(dial, SYSTEM, credentials, host)
+    # A node with --allow-plaintext falls back to it, and then shows no certificate that could be narrowed.
+    if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
+        return _LinkFor(stream, transfer, caller.address, token, lambda welcome: True)
+    return _LinkFor(stream, transfer, caller.address, on_behalf_of(caller), narrows)
+
+
+class _LinkFor(SocketLink):
+    """Puts the caller into the client's greeting, and checks the answer before the client sees it. A client
+    sends no request until it has that answer."""
+
+    __slots__ = ("_address", "_is_introduced", "_narrows", "_token")
+
+    def __init__(
+        self, stream: NetworkStream, transfer: Transfer, address: str, token: str,
+        narrows: Callable[[Welcome], bool],
+    ) -> None:
+        super().__init__(stream, transfer)
+        self._address: Final = address
+        self._token: Final = token
+        self._narrows: Callable[[Welcome], bool] | None = narrows
+        """None once the answer is checked."""
+        self._is_introduced = False
+
+    def send(self, data: bytes) -> bool:
+        if not self._is_introduced:
+            self._is_introduced = True
+            hello = decode_hello(data[HEADER_BYTES:])
+            data = encode_hello(hello.name, hello.capabilities, self._token, hello.seen, self._address)
+        return super().send(data)
+
+    async def receive(self) -> bytes:
+        data = await super().receive()
+        if self._narrows is None:
+            return data
+        splitter = Splitter()
+        try:
+            splitter.push(data)
+            while (frame := splitter.pop()) is None:
+                splitter.push(piece := await super().receive())
+                data += piece
+            is_safe = frame[0] == FrameKind.REFUSED or self._narrows(decode_welcome(frame[1]))
+            if frame[0] == FrameKind.REFUSED and decode_refused(frame[1])[0] == DENIED:
+                faults.log(NOT_SERVED, is_misuse=True)
+        except ProtocolError as error:
+            raise LinkLost(str(error)) from error
+        if not is_safe:
+            faults.log(TOO_OLD, is_misuse=True)
+            raise LinkLost(TOO_OLD)
+        self._narrows = None
+        return data

@@ -1,0 +1,46 @@
+"""How a standby tells the active process where a connection that it passes on comes from.
+
+A standby copies bytes, also those of TLS, so it cannot add to the protocol. It sends a label first. The label
+is signed with a key that the active process publishes in the database, so a client cannot forge its address.
+A process that publishes no key gets no label.
+"""
+
+from __future__ import annotations
+
+import hmac
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from quorate.shards.engine.access.audit import Caller
+
+_MARK: Final = b"\xff"
+"""No protocol of any port begins with this byte."""
+_SIGNATURE_BYTES: Final = 32
+_HOST_BYTES: Final = 63
+"""Enough for an IPv6 address with its interface."""
+
+
+def label_of(host: str, key: bytes) -> bytes:
+    """What a standby sends before the bytes of a client at ``host``."""
+    named = host.encode()[:_HOST_BYTES].ljust(_HOST_BYTES)
+    return _MARK + hmac.digest(key, named, "sha256") + named
+
+
+async def relayed_caller(stream: trio.SocketStream, shown: Caller, key: bytes) -> Caller:
+    """Reads the label of a new connection, if it has one, and returns the caller.
+
+    Raises ``OSError`` for a label with another key. Its standby means a process that had this address before,
+    and that may be of another cluster."""
+    label, size = b"", len(_MARK) + _SIGNATURE_BYTES + _HOST_BYTES
+    with suppress(OSError):  # The next reader finds that the connection is lost.
+        if await stream.socket.recv(1, trio.socket.MSG_PEEK) == _MARK:
+            while len(label) < size and (piece := await stream.socket.recv(size - len(label))):
+                label += piece
+    host = label[-_HOST_BYTES:].rstrip().decode(errors="replace")
+    if not label:
+        return shown
+    if not hmac.compare_digest(label, label_of(host, key)):
+        raise OSError("a standby has passed on a connection that was meant for another process")
+    return Caller(host, via=shown.address)

@@ -1,0 +1,71 @@
+"""A stream of gRPC, as the method that serves it sees it."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+import trio
+
+from quorate.shards.frontends.grpc.call_limits import Lanes
+from quorate.shards.frontends.grpc.link import Link
+from quorate.shards.frontends.grpc.methods import Drain, Pace
+from quorate.shards.frontends.grpc.wire.connection import Call
+from quorate.shards.frontends.grpc.wire.status import Status
+
+
+class GrpcExchange:
+    """An :class:`~quorate.shards.frontends.grpc.methods.Exchange` over gRPC."""
+
+    def __init__(self, link: Link, call: Call, lanes: Lanes) -> None:
+        self.peer: Final = link.peer(call)
+        self.call: Final = call
+        self._link: Final = link
+        self._lanes: Final = lanes
+        self._received: Final[deque[bytes]] = deque()
+        self._has_ended = False
+        self._more: Final = trio.lowlevel.ParkingLot()
+        self._pace: Final = Pace()
+        self._drain: Final = Drain()
+        call.take, call.drained, call.leave = self.take, self._drain.wake, self._leave
+
+    async def receive(self) -> bytes | None:
+        """Returns the client's next message; None: it sends no more."""
+        await self._pace.keep(self)
+        while not self._received:
+            if self._has_ended:
+                return None
+            await self._more.park()
+        message = self._received.popleft()
+        self._link.connection.taken(self.call, message)
+        self._link.flush()
+        if (check := self._link.dialect.check) is not None:
+            check(self.call.path, message)
+        return message
+
+    def send(self, message: bytes) -> None:
+        """Sends a message; never waits."""
+        self._link.connection.send(self.call, message)
+        self._link.flush()
+
+    @property
+    def unsent_bytes(self) -> int:
+        """How much the client does not take yet."""
+        return self._lanes.crowding_bytes(self.call) or self.call.unsent_bytes
+
+    async def drained(self) -> None:
+        """Waits until the client has taken everything."""
+        await self._drain.wait(lambda: self.call.unsent_bytes)
+        await self._lanes.room(self.call)
+
+    def take(self, message: bytes | None, is_end: bool) -> None:
+        """Takes what the client has sent."""
+        if message is not None:
+            self._received.append(message)
+        self._has_ended = self._has_ended or is_end
+        self._more.unpark_all()
+
+    def _leave(self) -> None:
+        self._link.connection.fail(self.call, Status.UNAVAILABLE, self._link.dialect.stopped)
+        if self.call.cancel is not None:
+            self.call.cancel()

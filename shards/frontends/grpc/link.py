@@ -1,0 +1,460 @@
+"""One client's connection: hands its calls to their methods, and sends the answers.
+
+Each call passes through here, so this is compiled, unlike the tasks in
+:mod:`quorate.shards.frontends.grpc.port`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final, Protocol
+
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.frontends.gate.connection_limits import (
+    UNAUTHENTICATED_CALL_BYTES_MAX,
+    UNAUTHENTICATED_CALLS_MAX,
+    UNREAD_BYTES_MAX,
+)
+from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
+from quorate.shards.frontends.grpc.dialect import Dialect
+from quorate.shards.frontends.grpc.plain_http import Http, PlainHttp, answer_plain, type_of
+from quorate.shards.frontends.grpc.wire.connection import (
+    MESSAGE_BYTES_MAX,
+    Broken,
+    Call,
+    Connection,
+    Event,
+    NotHttp2,
+)
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.runtime.process.faults import ends_node, faults
+
+if TYPE_CHECKING:
+    from quorate.router.links.link import ByteLink
+
+SLICE_BYTES: Final = 1 << 20
+"""After sending so much to one client, the node does other work."""
+DIRECT_READS_MAX: Final = 512
+"""With more calls under way, reads wait in the lanes. Otherwise other users' reads would queue behind all."""
+SCREENED_BYTES: Final = 1024
+"""The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
+CALL_BYTES: Final = 10 * 1024
+HEADER_BYTES: Final = 128
+"""About what the objects of a call with its task take, and those of each of its headers."""
+FAILED: Final = "the server could not answer this call; its log says why"
+
+
+class Carrier(Protocol):
+    """Carries plain requests of HTTP and their answers: HTTP/2, or HTTP/1 with its WebSockets. Each method
+    does nothing for a call that is over. :meth:`Link.flush` sends the result."""
+
+    def consumed(self, call: Call, size: int) -> None:
+        """So many bytes of the body are done with, so the client may send more."""
+
+    def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
+        """Begins the answer. ``length`` is -1 if it is not known."""
+
+    def write(self, call: Call, parts: list[bytes]) -> None:
+        """Sends one message of the answer."""
+
+    def end(self, call: Call) -> None:
+        """Ends the answer."""
+
+
+class Tasks(Protocol):
+    """What a port does for its links."""
+
+    def now(self) -> float:
+        """The present time in seconds."""
+
+    def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
+        """Starts a task that answers a call."""
+
+    def is_streaming(self, call: Call) -> bool:
+        """Whether a call is one with many messages."""
+
+    def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
+        """Starts a task that answers a request with JSON, of whose body a piece has come."""
+
+    def resume(self, link: Link) -> None:
+        """Reads from a link again that was paused."""
+
+    def send_soon(self, link: Link) -> None:
+        """Calls :meth:`Link.push` when other work of the moment is done."""
+
+    def wait_for_reader(self, link: Link) -> None:
+        """Starts a task that calls :meth:`Link.push` again whenever the client has read what was sent."""
+
+    def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
+        """Asks the gate about a caller on an unauthenticated link, and returns its refusal. Otherwise it
+        calls :meth:`Link.admit`, or sets ``is_checked`` and calls :meth:`Link.go_on` later."""
+
+    def note_refusal(self, link: Link, peer: Peer) -> None:
+        """Records that a call is refused before its method has begun."""
+
+    def weigh(self, link: Link, size: int) -> None:
+        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
+
+    def finished(self, link: Link) -> None:
+        """The connection has nothing more to do."""
+
+
+class Link:
+    """A client's connection."""
+
+    __slots__ = (
+        "_admitted_calls", "_direct", "_held_bytes", "_http", "_is_sending", "_peer", "_plain", "_tasks",
+        "_unscreened", "connection", "dialect", "is_admitted", "is_checked", "is_draining", "is_leaving",
+        "is_paused", "room", "seen_s", "sent_bytes", "wire",
+    )
+
+    def __init__(
+        self, wire: ByteLink, caller: Caller, number: int, direct: Mapping[bytes, Direct], http: Http | None,
+        tasks: Tasks, dialect: Dialect,
+    ) -> None:
+        """``direct`` has the methods that need no task."""
+        self.wire: Final = wire
+        self.connection: Final = Connection(dialect.overloaded, dialect.streams_max)
+        self.dialect: Final = dialect
+        self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
+        self.is_admitted = False
+        """Whether the gate has identified a caller on this connection. Methods still check each call."""
+        self.is_checked = False
+        """Whether the link waits for the gate. It reads nothing meanwhile, so a user's first calls can be of
+        any size and number."""
+        self._unscreened = b""
+        """What has arrived and waits for that."""
+        self._held_bytes = 0
+        """The calls of an unauthenticated client, as last counted."""
+        self._admitted_calls: set[Call] = set()
+        """Calls that began before the gate took its admission back. Refusing one would say that it has had no
+        effect."""
+        self._peer = Peer(caller, number, "", False)
+        """Who has made the last call."""
+        self._direct: Final = direct
+        self._http: Final = http
+        self._tasks: Final = tasks
+        self._plain: PlainHttp | None = None
+        """Given if the client speaks HTTP/1."""
+        self._is_sending = False
+        """Whether what is ready will be sent anyway."""
+        self.is_draining = False
+        """Whether a task waits for the client to read."""
+        self.is_paused = False
+        """Whether the client's requests are left unread for now."""
+        self.room: Callable[[], object] | None = None
+        """Is called once, when the connection is not crowded any more."""
+        self.sent_bytes = 0
+        """How much was given to ``wire``."""
+        self.is_leaving = False
+        self.seen_s = tasks.now()
+        """When something last arrived."""
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the client has sent the preface of HTTP/2, or the head of a request of HTTP/1."""
+        return self.connection.is_greeted if self._plain is None else self._plain.has_asked
+
+    @property
+    def is_used(self) -> bool:
+        """Whether a call is under way."""
+        return self.connection.calls > 0 or (self._plain is not None and self._plain.call is not None)
+
+    @property
+    def caller(self) -> Caller:
+        """The program at the other end."""
+        return self._peer.caller
+
+    @property
+    def carrier(self) -> Carrier:
+        """What carries the client's plain requests."""
+        return self.connection if self._plain is None else self._plain
+
+    def peer(self, call: Call) -> Peer:
+        """Who has made a call."""
+        request, last = call.request, self._peer
+        if request.token != last.token or request.needs_leader != last.needs_leader:
+            self._peer = Peer(last.caller, last.connection, request.token, request.needs_leader)
+        return self._peer
+
+    # --- What comes in --------------------------------------------------------------------------------------
+
+    def take(self, data: bytes) -> bool:
+        """Handles what arrived. Returns False if nothing more shall be received for now. Then the connection
+        has to end, unless it ``is_paused``."""
+        self.seen_s = self._tasks.now()
+        if not self._take(data):
+            return False
+        self.is_paused = self._is_full()
+        return not self.is_paused
+
+    def _take(self, data: bytes) -> bool:
+        """Returns False if the client has broken the protocol."""
+        self._is_sending = True
+        try:
+            if self.is_admitted and data and not self._unscreened:
+                self._handle(self._receive(data))
+            else:
+                self._take_screened(self._unscreened + data)
+        except Broken:
+            self.push()
+            return False
+        if self.connection.needing_leader:
+            self._begin_silent()
+        self.push()
+        return True
+
+    def _receive(self, data: bytes) -> list[Event]:
+        if self._plain is not None:
+            self._plain.receive(data)
+            return []
+        try:
+            return self.connection.receive(data, self.seen_s)
+        except NotHttp2 as other:
+            self._plain = PlainHttp(not self.dialect.no_http)
+            self._plain.receive(other.data)
+            return []
+
+    def _is_full(self) -> bool:
+        if self.is_checked:
+            return True
+        if self._plain is not None:
+            return self._plain.is_full
+        return self.connection.ready_bytes > UNREAD_BYTES_MAX
+
+    def _under_way(self) -> list[Call]:
+        return self.connection.under_way() if self._plain is None else self._plain.under_way()
+
+    # --- While the client is unauthenticated ----------------------------------------------------------------
+
+    def _take_screened(self, data: bytes) -> None:
+        at = 0
+        self._screen()  # Calls that wait for the gate must not pile up, so no more is parsed before this.
+        while not (self.is_checked or self.wire.is_lost):
+            end = len(data) if self.is_admitted or self._plain is not None else at + SCREENED_BYTES
+            events, at = self._receive(data[at:end]), end
+            self._screen()
+            self._handle(events + self.connection.resume())
+            if at >= len(data):
+                break
+        self._unscreened = data[at:]
+
+    def _screen(self) -> None:
+        """Admits the link at its first valid caller. Until then, refuses calls that would cost too much,
+        before their requests are complete."""
+        if self.is_admitted or self.is_checked or not self.is_known:
+            return
+        calls = self._under_way()
+        if not calls:  # A certificate may do, or access control may be off.
+            self._tasks.screen(self, Peer(self._peer.caller, self._peer.connection, "", False), False)
+        refusals: dict[str, Failure | None] = {}
+        for call in calls:
+            if call.request.token not in refusals and not (self.is_admitted or self.is_checked):
+                refusals[call.request.token] = self._tasks.screen(self, self.peer(call), True)
+        if self.is_admitted:
+            return
+        screened = [call for call in calls if call not in self._admitted_calls]
+        for number, call in enumerate(screened):
+            refusal = refusals.get(call.request.token)
+            is_large = call.request.is_grpc and call.held > UNAUTHENTICATED_CALL_BYTES_MAX
+            if refusal is not None and (is_large or number >= UNAUTHENTICATED_CALLS_MAX):
+                self._refuse(call, refusal)
+
+    def _refuse(self, call: Call, refusal: Failure) -> None:
+        self._tasks.note_refusal(self, self.peer(call))
+        call.is_answered = True
+        if call.request.is_grpc:
+            self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
+        self.connection.cancel(call)  # If answers are unread, the refusal would wait behind them.
+        if call.cancel is not None:
+            call.cancel()
+
+    def refusal_of_body(self, call: Call) -> Failure | None:
+        """Why the port must not keep the body of a plain request; None if it may."""
+        if self.is_admitted or self.is_checked or call.held <= UNAUTHENTICATED_CALL_BYTES_MAX:
+            return None
+        refusal = None if call in self._admitted_calls else self._tasks.screen(self, self.peer(call), True)
+        if refusal is not None:
+            self._tasks.note_refusal(self, self.peer(call))
+        return refusal
+
+    def admit(self) -> None:
+        """The gate has identified a caller, so the connection gets its full limits."""
+        self.is_admitted = True
+        self._admitted_calls = set()
+        self.connection.inflated_bytes_max = MESSAGE_BYTES_MAX
+
+    def lapse(self) -> None:
+        """The gate no longer serves that caller. The connection stays, since its client may have a new
+        token."""
+        self.is_admitted = False
+        self._admitted_calls = {call for call in self._under_way() if call.is_answered}
+        self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
+        self.go_on()
+
+    def go_on(self) -> None:
+        """Screens again, and handles what has waited for the gate."""
+        if not self._take(b""):
+            self._tasks.finished(self)
+
+    def _weigh(self) -> None:
+        connection, plain = self.connection, self._plain
+        kept = connection.queued_bytes + connection.unparsed_bytes if plain is None else plain.kept_bytes
+        self._tasks.weigh(self, self._held_bytes + len(self._unscreened) + kept + self.wire.queued_bytes)
+
+    def turn_away(self, reason: str) -> None:
+        """Tells a client of HTTP/2 why the gate closes its connection, and which calls have had no effect."""
+        connection = self.connection
+        if connection.is_greeted:
+            for call in connection.under_way():
+                if call.request.is_grpc and not call.is_answered:
+                    connection.fail(call, Status.RESOURCE_EXHAUSTED, reason)
+            connection.leave(reason)
+            self.wire.send(connection.take())
+
+    # --- Calls ----------------------------------------------------------------------------------------------
+
+    def _handle(self, events: list[Event]) -> None:
+        for call, message, is_end in events:
+            if message is None and not is_end:
+                if call.cancel is not None:
+                    call.cancel()
+            elif call.take is not None:
+                call.take(message, is_end)
+            elif not (call.is_answered or call.is_over):  # The gate may have closed the connection.
+                call.is_answered = True
+                if call.request.is_grpc:
+                    self._begin(call, message, is_end)
+                else:
+                    self._begin_plain(call, message or b"", is_end)
+
+    def _begin(self, call: Call, message: bytes | None, is_end: bool) -> None:
+        direct = self._direct.get(call.path)
+        is_read = call.path == self.dialect.direct_read
+        if direct is None or message is None or (is_read and self.connection.calls > DIRECT_READS_MAX):
+            self._tasks.begin(self, call, message, is_end)
+            return
+        if is_read:
+            call.read = message
+        try:
+            check = self.dialect.check
+            if check is not None:
+                check(call.path, message)
+            direct(self, call, message)
+        except Exception as error:
+            failure = failure_in(error)
+            if failure is not None:
+                self.connection.fail(call, failure.code, failure.text, failure.trailers)
+                return
+            if ends_node(error):
+                raise
+            faults.note(f"the call {call.path.decode('latin-1')}", error)
+            self.connection.fail(call, Status.INTERNAL, FAILED)
+
+    def _begin_silent(self) -> None:
+        """Begins streams that need a leader before their first message, so that they end without one."""
+        for call in self.connection.needing_leader:
+            if not call.is_answered and self._tasks.is_streaming(call):
+                call.is_answered = True
+                self._tasks.begin(self, call, None, False)
+        self.connection.needing_leader.clear()
+
+    def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
+        method = call.request.method.decode("latin-1")
+        if self.dialect.no_http:
+            status, body = 415, self.dialect.no_http
+        elif method == "POST":
+            self._tasks.begin_plain(self, call, piece, is_end)
+            return
+        else:
+            status, body = answer_plain(self._http, method, call.path.decode("latin-1"))
+        if method == "HEAD":
+            body = b""
+        carrier = self.carrier
+        carrier.begin_reply(call, status, type_of(body), len(body))
+        carrier.write(call, [body])
+        carrier.end(call)
+
+    def leave(self) -> None:
+        """Has the client make further calls elsewhere, and ends its streams."""
+        self.is_leaving = True
+        if self._plain is None:
+            self.connection.leave()
+        for call in self._under_way():
+            if call.leave is not None:
+                call.leave()
+        self.push()
+
+    # --- What goes out --------------------------------------------------------------------------------------
+
+    def flush(self) -> None:
+        """Sends what was answered, soon, together with other answers of the moment."""
+        if not self.is_admitted:  # At once: many calls may answer before the next push.
+            self._weigh()
+        if not self._is_sending:
+            self._is_sending = True
+            self._tasks.send_soon(self)
+
+    def push(self) -> None:
+        """Sends a slice of what is ready, as far as the client reads it, and sees to the rest."""
+        self._is_sending = False
+        wire, plain = self.wire, self._plain
+        if plain is not None:
+            events = plain.advance()
+            self._screen()
+            self._handle(events)
+        elif self.connection.postponed:
+            self._read_again()
+        last = self.sent_bytes + SLICE_BYTES
+        while not wire.queued_bytes:
+            data = self.connection.take() if plain is None else plain.take()
+            if not data:
+                if (plain is not None and not plain.is_open) or (self.is_leaving and not self.is_used):
+                    self._tasks.finished(self)
+                elif plain is not None and plain.has_work:
+                    self.flush()
+                break
+            wire.send(data)
+            self.sent_bytes += len(data)
+            if self.sent_bytes >= last:
+                self.flush()
+                break
+        else:
+            self._wait_for_reader()
+        if not self.is_admitted:
+            self._held_bytes = sum([_weight(call) for call in self._under_way()])
+            self._weigh()
+        room = self.room
+        if room is not None and not self.connection.crowded_bytes:
+            self.room = None
+            room()
+        if self.is_paused and (wire.is_lost or not self._is_full()):
+            self.is_paused = False
+            self._tasks.resume(self)
+
+    def _read_again(self) -> None:
+        """Leaves reads to tasks, of which only some run at a time."""
+        for call in self.connection.postponed:
+            self._tasks.begin(self, call, call.read, True)
+        self.connection.postponed.clear()
+
+    def _wait_for_reader(self) -> None:
+        if not self.is_draining:
+            self.is_draining = True
+            self._tasks.wait_for_reader(self)
+
+    def abandon(self) -> None:
+        """The connection has ended: ends all calls."""
+        for call in self.connection.abandon() if self._plain is None else self._plain.abandon():
+            if call.cancel is not None:
+                call.cancel()
+
+
+def _weight(call: Call) -> int:
+    headers = sum([HEADER_BYTES + len(name) + len(value) for name, value in call.request.headers])
+    return CALL_BYTES + headers + call.held
+
+
+Direct = Callable[[Link, Call, bytes], None]
+"""Answers a call without a task, for the hottest methods: now or later, by ``link.connection.answer`` or
+``fail``, and then ``link.flush``. May raise :class:`~quorate.shards.frontends.grpc.calls.Failure`."""

@@ -1,0 +1,272 @@
+"""HTTP/1 on the port for gRPC: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
+
+Requests come out as the same calls and events as those of HTTP/2."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final
+
+import h11
+
+from quorate.shards.frontends.grpc.websocket import WebSocket, accept, frame_head, token_of, wants_socket
+from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, READY_BYTES, Call, Event
+from quorate.shards.frontends.grpc.wire.requests import PLAIN_PREFIX, Request
+
+HEAD_BYTES_MAX: Final = 16 * 1024
+EARLY_BYTES_MAX: Final = 64 * 1024
+"""If more than this has come that cannot be handled yet, the node stops reading."""
+STEPS: Final = 128
+"""After so many chunks, frames and the like, the node does other work."""
+_FED_BYTES: Final = 8 * 1024
+
+Http = Callable[[str], tuple[int, bytes] | None]
+"""Answers a GET request for a path, with its query, by a status and a body: an object of JSON, or else plain
+text. None: there is no such page."""
+TYPE: Final = b"application/json"
+
+
+def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]:
+    """Returns the status and the body of an answer."""
+    if method != "GET":
+        return 405, b'{"error":"only GET and POST are served"}'
+    found = None if http is None else http(path)
+    return (404, b'{"error":"not found"}') if found is None else found
+
+
+def type_of(body: bytes) -> bytes:
+    """The content type of a page."""
+    return TYPE if body[:1] in (b"{", b"") else b"text/plain; charset=utf-8"
+
+
+class PlainHttp:
+    """One connection of HTTP/1, without input or output. It is a
+    :class:`~quorate.shards.frontends.grpc.link.Carrier`.
+    """
+
+    def __init__(self, has_sockets: bool = True) -> None:
+        self._has_sockets: Final = has_sockets
+        self._http: Final = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+        self._socket: WebSocket | None = None
+        self._in: Final = bytearray()
+        self._out: Final[deque[bytes]] = deque()
+        self._out_bytes = 0
+        self.call: Call | None = None
+        """The request that is being read or answered. Later ones wait."""
+        self.is_open = True
+        """Whether the connection goes on once everything is sent."""
+        self.has_asked = False
+        """Whether the head of a request has come."""
+        self.has_work = False
+        """Whether :meth:`advance` may go on without further data."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the client's data should stay in the socket for now."""
+        return len(self._in) > EARLY_BYTES_MAX
+
+    @property
+    def kept_bytes(self) -> int:
+        """What has arrived and is not handled, and what waits to be sent."""
+        return len(self._in) + self._out_bytes
+
+    def under_way(self) -> list[Call]:
+        """The calls that are not over."""
+        return [] if self.call is None or self.call.is_over else [self.call]
+
+    def abandon(self) -> list[Call]:
+        """Reads and answers nothing more. Returns the calls that were under way."""
+        calls = self.under_way()
+        for call in calls:
+            call.is_over = True
+        self.is_open = False
+        return calls
+
+    # --- What comes in --------------------------------------------------------------------------------------
+
+    def receive(self, data: bytes) -> None:
+        """Keeps what arrived for :meth:`advance`."""
+        if self.is_open:
+            self._in.extend(data)
+
+    def advance(self) -> list[Event]:
+        """Handles a slice of what has arrived."""
+        events: list[Event] = []
+        self.has_work = False
+        try:
+            for _ in range(STEPS):
+                if self._out_bytes > READY_BYTES:
+                    break
+                if not (self.is_open and self._step(events)):
+                    return events
+            self.has_work = True
+        except h11.RemoteProtocolError as error:
+            self._refuse(error.error_status_hint, str(error))
+            self._break_off(events)
+        return events
+
+    def _break_off(self, events: list[Event]) -> None:
+        for call in self.abandon():
+            events.append((call, None, False))
+
+    def _refuse(self, status: int, text: str) -> None:
+        if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+            body = json.dumps({"error": text}).encode()
+            headers = [(b"content-type", TYPE), (b"content-length", b"%d" % len(body))]
+            self._send(h11.Response(status_code=status, headers=headers))
+            if self.call is None or self.call.request.method != b"HEAD":
+                self._send(h11.Data(body))
+
+    def _step(self, events: list[Event]) -> bool:
+        """Handles one event. Returns False if there is none for now."""
+        call = self.call
+        if call is not None and not call.is_over and (call.has_ended or call.held > BODY_BYTES_MAX):
+            return False
+        if call is not None and self._socket is not None:
+            return self._step_socket(call, self._socket, events)
+        event = self._http.next_event()
+        if isinstance(event, h11.Request):
+            self._begin(event, events)
+        elif call is not None and isinstance(event, h11.Data):
+            self._pass_on(call, bytes(event.data), events)
+        elif call is not None and isinstance(event, h11.EndOfMessage):
+            call.has_ended = True
+            self._pass_on(call, b"", events)
+            if call.is_over:
+                self._end_cycle()
+        elif self._in:
+            self._http.receive_data(self._next_piece())
+        else:
+            return False
+        return True
+
+    def _next_piece(self) -> bytes:
+        piece = bytes(self._in[:_FED_BYTES])
+        del self._in[:_FED_BYTES]
+        return piece
+
+    @staticmethod
+    def _pass_on(call: Call, piece: bytes, events: list[Event]) -> None:
+        if not call.is_over:  # The rest of a request that was answered is dropped.
+            call.held += len(piece)
+            events.append((call, piece, call.has_ended))
+
+    def _begin(self, request: h11.Request, events: list[Event]) -> None:
+        given: dict[bytes, bytes] = dict(request.headers)
+        may_upgrade = self._has_sockets and request.method == b"GET" and request.target.startswith(b"/v3")
+        is_socket = may_upgrade and wants_socket(given)
+        headers = [
+            (b":method", b"POST" if is_socket else request.method), (b":scheme", b"http"),
+            (b":path", request.target),
+        ]
+        if is_socket:
+            headers.append((b"authorization", token_of(given)))
+        for name, value in given.items():
+            if name == b"authorization" or name.startswith(PLAIN_PREFIX):
+                headers.append((name, value))
+        call = Call(0, Request(headers))
+        self.call, self.has_asked = call, True
+        if is_socket:
+            self._upgrade(call, given, events)
+        elif self._http.they_are_waiting_for_100_continue:
+            self._send(h11.InformationalResponse(status_code=100, headers=[]))
+
+    def _upgrade(self, call: Call, given: dict[bytes, bytes], events: list[Event]) -> None:
+        headers = accept(given)
+        if headers is None or not isinstance(self._http.next_event(), h11.EndOfMessage):
+            raise h11.RemoteProtocolError("a WebSocket needs version 13, a key, and a request without a body")
+        self._send(h11.InformationalResponse(status_code=101, headers=headers, reason=b"Switching Protocols"))
+        call.is_socket = True
+        self._socket = WebSocket()
+        self._socket.receive(self._http.trailing_data[0])
+        events.append((call, b"", False))
+
+    def _step_socket(self, call: Call, socket: WebSocket, events: list[Event]) -> bool:
+        found = socket.next()
+        if found is None:
+            if not self._in:
+                return False
+            socket.receive(self._next_piece())
+            return True
+        piece, reply = found
+        self._put(reply)
+        if piece:
+            self._pass_on(call, piece, events)
+        if not socket.is_open:
+            self._break_off(events)
+        return True
+
+    def consumed(self, call: Call, size: int) -> None:
+        """So many bytes of the body are done with, so the client may send more."""
+        call.held -= size
+
+    def _end_cycle(self) -> None:
+        self.call = None
+        self.is_open = self._http.our_state is h11.DONE and self._http.their_state is h11.DONE
+        if self.is_open:
+            self._http.start_next_cycle()
+            self.has_work = bool(self._in or self._http.trailing_data[0])
+
+    # --- What goes out --------------------------------------------------------------------------------------
+
+    def take(self) -> bytes:
+        """Returns what to send now. There may be more: call this again until it returns nothing."""
+        parts: list[bytes] = []
+        size = 0
+        while self._out and size < READY_BYTES:
+            parts.append(self._out.popleft())
+            size += len(parts[-1])
+        self._out_bytes -= size
+        call = self.call
+        if call is not None and call.unsent_bytes > self._out_bytes:
+            call.unsent_bytes = self._out_bytes
+            if not self._out and call.drained is not None:
+                call.drained()
+        return b"".join(parts)
+
+    def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
+        """Begins the answer. ``length`` is -1 if it is not known."""
+        call.has_begun = True
+        if not call.is_over and self._socket is None:
+            size = (b"transfer-encoding", b"chunked") if length < 0 else (b"content-length", b"%d" % length)
+            self._send(h11.Response(status_code=status, headers=[(b"content-type", kind), size]))
+
+    def write(self, call: Call, parts: list[bytes]) -> None:
+        """Sends one message of the answer, as one chunk or frame: some clients parse each of them alone."""
+        size = sum([len(part) for part in parts])
+        if call.is_over or not size:
+            return
+        stand_in: Any = range(size)  # h11 only asks for its length.
+        framed: list[Any] = [frame_head(size), stand_in]
+        if self._socket is None:
+            framed = self._http.send_with_data_passthrough(h11.Data(stand_in)) or []
+        for one in framed:
+            if one is stand_in:
+                for part in parts:
+                    self._put(part)
+            else:
+                self._put(one)
+        call.unsent_bytes = self._out_bytes
+
+    def end(self, call: Call) -> None:
+        """Ends the answer."""
+        if call.is_over:
+            return
+        call.is_over = True
+        if self._socket is not None:
+            self._put(self._socket.close())
+            self.is_open = False
+            return
+        self._send(h11.EndOfMessage())
+        if call.has_ended:
+            self._end_cycle()
+
+    def _send(self, event: h11.Event) -> None:
+        self._put(self._http.send(event) or b"")
+
+    def _put(self, data: bytes) -> None:
+        if data:
+            self._out.append(data)
+            self._out_bytes += len(data)

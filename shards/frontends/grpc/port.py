@@ -1,0 +1,438 @@
+"""A port for gRPC: accepts connections, and runs the calls that need a task.
+
+A connection has no task of its own. If a client breaks the protocol, its connection is closed. If a call
+fails, nothing else is affected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NoReturn
+
+import trio
+
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import SYSTEM, Poller, Transfer
+from quorate.router.links.tlslink import TlsTransfer
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Denial
+from quorate.shards.frontends.gate.connection_limits import UNREAD_S
+from quorate.shards.frontends.gate.door import Door, Entrance, Visit
+from quorate.shards.frontends.gate.gate import Denied
+from quorate.shards.frontends.grpc.call_limits import Lanes
+from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
+from quorate.shards.frontends.grpc.dialect import Dialect
+from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
+from quorate.shards.frontends.grpc.link import FAILED, Direct, Link
+from quorate.shards.frontends.grpc.methods import Drain, Streaming, Unary
+from quorate.shards.frontends.grpc.plain_http import Http
+from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
+from quorate.shards.frontends.grpc.wire.status import Status
+from quorate.shards.logs import log
+from quorate.shards.runtime.process.faults import Contained
+
+CROWDED: Final = 0.9
+"""From this part of the connections that a port may have, unused ones are closed."""
+IDLE_S: Final = 60.0
+"""A connection is not used if there was no call for this time."""
+LEAVE_S: Final = 1.0
+"""When the node stops, calls under way may take this long."""
+LATE: Final = "the time that the client gave is over"
+SILENT_CALLS_MAX: Final = 64
+"""So many calls of a connection may stay without a request for longer than a greeting takes."""
+Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
+"""Takes a POST request that is not gRPC: sets ``call.take``, and returns the work that answers it."""
+
+
+class _Client:
+    """A connection, and what is counted for it."""
+
+    __slots__ = ("denials", "lanes", "link", "silent", "visit")
+
+    def __init__(self, link: Link, visit: Visit) -> None:
+        self.link: Final = link
+        self.visit: Final = visit
+        self.lanes: Final = Lanes(link)
+        self.denials: Final[dict[str, Denial]] = {}
+        """Recent denials, by token, for which the gate would make the link wait again."""
+        self.silent: set[int] = set()
+        """The streams that had no request at the last look."""
+
+
+@uninterrupted
+class Port:
+    """All connections of clients to one address."""
+
+    def __init__(
+        self, dialect: Dialect, door: Door, unary: Mapping[bytes, Unary],
+        streaming: Mapping[bytes, Streaming], *, direct: Mapping[bytes, Direct] | None = None,
+        http: Http | None = None, plain: Plain | None = None, transfer: Transfer = SYSTEM,
+        poller: Poller | None = None, unread_s: float = UNREAD_S,
+    ) -> None:
+        """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
+        should offer the protocol ``h2``. ``transfer`` reads and writes connections, and ``poller`` polls
+        them."""
+        self.door: Final = door
+        self._unary: Final = unary
+        self._streaming: Final = streaming
+        self._direct: Final = direct or {}
+        self._http: Final = http
+        self._plain: Final = plain
+        self._dialect: Final = dialect
+        self._what: Final = f"a connection to the port for {dialect.name}"
+        self._transfer: Final = transfer
+        self._poller: Final = poller
+        self._unread_s: Final = unread_s
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
+        self._open: Final[dict[Link, _Client]] = {}
+        self._next = 0
+        self._nursery: trio.Nursery | None = None
+        self._ready: list[Link] = []
+        """Links with something to send."""
+        self._sender: trio.lowlevel.Task | None = None
+        self._left: trio.Event | None = None
+        """Exists from :meth:`leave` on; set when no connection is left."""
+
+    async def run(
+        self, listeners: Sequence[trio.abc.Listener[Any]], *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Serves until cancelled. Closes ``listeners``."""
+        entrance = Entrance(
+            self._serve, lambda denial: encode_refusal(denial.text), self._transfer, self._poller,
+            self._dialect.may_use_tls_1_2,
+        )
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            try:
+                nursery.start_soon(self.door.run, listeners, entrance)
+                nursery.start_soon(self._end_unused)
+                task_status.started()
+                await self._send_ready()
+            finally:
+                self._nursery = None
+                for link in list(self._open):
+                    with self._contained(link):
+                        link.connection.leave()
+                        link.push()
+                    self._close(link)
+
+    def _contained(self, link: Link) -> Contained:
+        """A block in which a fault closes one link, and leaves the port's task running."""
+        return Contained(self._what, partial(self._close, link))
+
+    async def _end_unused(self) -> NoReturn:
+        """Closes connections and calls that only take room."""
+        while True:
+            await trio.sleep(self.door.greeting_s)
+            idle_since_s = trio.current_time() - IDLE_S
+            is_crowded = self.door.connections >= CROWDED * self.door.limits.all
+            for link, client in list(self._open.items()):
+                client.denials.clear()
+                if is_crowded and link.seen_s <= idle_since_s and not link.is_used:
+                    with self._contained(link):
+                        link.leave()
+                elif not self._dialect.has_silent_streams:
+                    self._end_silent_calls(client)
+
+    @staticmethod
+    def _end_silent_calls(client: _Client) -> None:
+        connection = client.link.connection
+        silent = [call for call in connection.under_way() if not (call.is_answered or call.held)]
+        for call in silent[SILENT_CALLS_MAX:]:
+            if call.stream in client.silent:
+                connection.fail(call, Status.RESOURCE_EXHAUSTED, "too many calls have sent no request")
+                client.link.flush()
+        client.silent = {call.stream for call in silent}
+
+    async def leave(self) -> None:
+        """The node is about to stop: has clients make further calls elsewhere, and waits for those under way,
+        for up to ``LEAVE_S``. Streams end at once, so that clients go on with them at another node."""
+        self._left = trio.Event()
+        for link in list(self._open):
+            with self._contained(link):
+                link.leave()
+        if self._open:
+            with trio.move_on_after(LEAVE_S):
+                await self._left.wait()
+
+    # --- For links ------------------------------------------------------------------------------------------
+
+    now = staticmethod(trio.current_time)
+
+    def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
+        """Starts a task that answers a call."""
+        unary = self._unary.get(call.path)
+        streaming = self._streaming.get(call.path)
+        client = self._open.get(link)
+        if client is None:
+            return
+        call.read = None  # From here on, the lanes bound the answers.
+        if unary is not None and message is not None:
+            self._start(self._run, link, call, partial(self._answer, client, call, unary, message))
+        elif streaming is not None:
+            exchange = GrpcExchange(link, call, client.lanes)
+            exchange.take(message, is_end)
+            self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
+        elif unary is not None or call.path in self._direct:
+            link.connection.fail(call, Status.INTERNAL, "the call has no message")
+        else:
+            service, _, method = call.path.decode("latin-1").removeprefix("/").rpartition("/")
+            text = f"unknown method {method} for service {service}"
+            link.connection.fail(call, Status.UNIMPLEMENTED, text)
+
+    def is_streaming(self, call: Call) -> bool:
+        """Whether a call is one with many messages."""
+        return call.path in self._streaming
+
+    async def _run(self, link: Link, call: Call, work: Callable[[], Awaitable[None]]) -> None:
+        """Does the work for a call, in the time that its client gives it. An error ends only this call."""
+        if call.is_over:  # Its client has cancelled it already.
+            return
+        fail = partial(link.connection.fail, call)
+        what = f"the call {call.path.decode('latin-1')}"
+        limit = trio.CancelScope(deadline=trio.current_time() + call.request.timeout_s)
+        call.cancel = limit.cancel
+        with Contained(what, partial(fail, Status.INTERNAL, FAILED)):
+            try:
+                with limit:  # It takes the cancellation out of a group that also has a failure.
+                    await work()
+            except Exception as error:
+                failure = failure_in(error)
+                if failure is None:
+                    raise
+                fail(failure.code, failure.text, failure.trailers)
+        if limit.cancelled_caught:
+            fail(Status.DEADLINE_EXCEEDED, LATE)
+            if trio.current_time() >= limit.deadline:
+                link.connection.cancel(call)  # Nobody waits for what is still unsent.
+        link.flush()
+
+    def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
+        """Starts a task that answers a request with JSON, of whose body a piece has come."""
+        client = self._open.get(link)
+        if client is not None:
+            assert self._plain is not None, "a dialect without no_http needs it"
+            work = self._plain(link, call, client.lanes)
+            assert call.take is not None
+            call.take(piece, is_end)
+            self._start(self._run_plain, call, work, end=partial(self._close, link))
+
+    @staticmethod
+    async def _run_plain(call: Call, work: Callable[[], Awaitable[None]]) -> None:
+        if not call.is_over:
+            with trio.CancelScope() as scope:
+                call.cancel = scope.cancel
+                await work()
+
+    @staticmethod
+    async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
+        link = client.link
+        with await client.lanes.enter(call.path, message):
+            link.connection.answer(call, await unary(link.peer(call), message))
+            if call.unsent_bytes:
+                drain = Drain()
+                call.drained = drain.wake
+                link.flush()
+                await drain.wait(lambda: call.unsent_bytes)
+
+    @staticmethod
+    async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
+        await streaming(exchange)
+        link.connection.end(exchange.call)
+
+    def send_soon(self, link: Link) -> None:
+        """Calls :meth:`Link.push` when other work of the moment is done."""
+        self._ready.append(link)
+        if self._sender is not None:
+            sender, self._sender = self._sender, None
+            trio.lowlevel.reschedule(sender)
+
+    async def _send_ready(self) -> NoReturn:
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._sender = None
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        while True:
+            ready, self._ready = self._ready, []
+            for link in ready:
+                try:
+                    link.push()  # With HTTP/1 it also parses the next request.
+                except Exception:
+                    with self._contained(link):  # Made only now, since this loop runs for every answer.
+                        raise
+            if self._ready:
+                await trio.lowlevel.checkpoint()
+            else:
+                self._sender = trio.lowlevel.current_task()
+                await trio.lowlevel.wait_task_rescheduled(abort)
+
+    def wait_for_reader(self, link: Link) -> None:
+        """Starts a task that calls :meth:`Link.push` whenever the client has read what was sent."""
+        self._start(self._drain, link, end=partial(self._close, link))
+
+    async def _drain(self, link: Link) -> None:
+        wire = link.wire
+        if not wire.queued_bytes:  # The client has read it before this task began, and more may be ready.
+            link.push()
+        while unread := wire.queued_bytes:
+            read = link.sent_bytes - unread
+            with trio.move_on_after(self._unread_s):
+                await wire.drained()
+            if link.sent_bytes - wire.queued_bytes == read:
+                text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
+                log.warning(f"connection of a client of {self._dialect.name} closed", reason=text)
+                self._close(link)
+                return
+            link.push()
+        link.is_draining = False
+
+    def resume(self, link: Link) -> None:
+        """Reads from a link again that was paused."""
+        self._start(self._resume, link, end=partial(self._close, link))
+
+    async def _resume(self, link: Link) -> None:
+        if link in self._open:
+            self._receive(link)
+
+    def finished(self, link: Link) -> None:
+        """The connection has nothing more to do."""
+        self._close(link)
+
+    # --- The gate -------------------------------------------------------------------------------------------
+
+    def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
+        """See :meth:`~quorate.shards.frontends.grpc.link.Tasks.screen`."""
+        client = self._open.get(link)
+        if client is None:
+            return None
+        client.visit.is_greeted = True
+        client.visit.has_called |= is_call
+        found = self._look(client, peer)
+        if found is None:
+            link.is_checked = True
+            self._start(self._check, client, peer, end=partial(self._close, link))
+        elif isinstance(found, Denial):
+            return self._dialect.refuse(found)
+        else:
+            self._admit(client, found)
+        return None
+
+    def _look(self, client: _Client, peer: Peer) -> Caller | Denial | None:
+        # Admission only lifts limits, so it need not wait for news. Each method asks the gate again.
+        found = self.door.gate.look(peer.caller, peer.token, needs_news=False)
+        return found or client.denials.get(peer.token)
+
+    async def _check(self, client: _Client, peer: Peer) -> None:
+        found = await self.door.decide(client.visit, peer.caller, peer.token, needs_news=False)
+        if found is None:
+            return
+        link = client.link
+        link.is_checked = False
+        if isinstance(found, Caller):
+            self._admit(client, found)
+        elif self._look(client, peer) is None:
+            client.denials[peer.token] = found
+        if link in self._open:
+            link.go_on()
+
+    def _admit(self, client: _Client, caller: Caller) -> None:
+        try:
+            self.door.admit(client.visit, caller, lambda denial: client.link.lapse())
+        except Denied as denied:
+            self._deny(client.link, denied.denial)
+        else:
+            client.link.admit()
+
+    def note_refusal(self, link: Link, peer: Peer) -> None:
+        """Records that a call is refused before its method has begun."""
+        client = self._open.get(link)
+        found = None if client is None else self._look(client, peer)
+        if isinstance(found, Denial):
+            self.unauthenticated_calls += 1
+            self.door.gate.refuse(peer.caller, found, token=peer.token)
+
+    def weigh(self, link: Link, size: int) -> None:
+        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
+        client = self._open.get(link)
+        if client is not None:
+            self.door.weigh(client.visit, size)
+
+    def _deny(self, link: Link, denial: Denial) -> None:
+        link.turn_away(denial.text)
+        self._close(link)
+
+    # --- Connections ----------------------------------------------------------------------------------------
+
+    def _start(
+        self,
+        work: Callable[..., Awaitable[None]],
+        *arguments: object,
+        end: Callable[[], object] | None = None,
+    ) -> None:
+        """Starts a task. If it fails, ``end`` is called."""
+        if self._nursery is not None:  # Else the port is being closed.
+            self._nursery.start_soon(_contain, self._what, end, work, arguments)
+
+    def _serve(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
+        if isinstance(transfer, TlsTransfer):
+            transfer.session.trust()  # These protocols have no greeting. The link bounds what it keeps.
+        wire = SocketLink(
+            stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
+        )
+        link = Link(wire, visit.shown, self._next, self._direct, self._http, self, self._dialect)
+        self._next += 1
+        self._open[link] = _Client(link, visit)
+        visit.end = partial(self._deny, link)
+        if self._nursery is None or self._left is not None:  # The node stops.
+            self._close(link)
+        else:
+            self._receive(link)
+
+    def _receive(self, link: Link) -> None:
+        """Handles what arrives from now on."""
+        ended = partial(self._ended, link)
+        if link.wire.is_lost:
+            self._close(link)
+        elif not link.wire.watch(link.take, ended):
+            self._start(self._wait, link, ended, end=partial(self._close, link))
+
+    @staticmethod
+    async def _wait(link: Link, ended: Callable[[BaseException | None], object]) -> None:
+        """Does the same in a task, for links that cannot be watched."""
+        try:
+            await link.wire.receive_into(link.take)
+        except LinkLost as lost:
+            ended(lost)
+        else:
+            ended(None)
+
+    def _ended(self, link: Link, error: BaseException | None) -> None:
+        """Nothing more is received for now."""
+        if error is not None and not isinstance(error, LinkLost):
+            with self._contained(link):
+                raise error
+        elif error is not None or not link.is_paused:
+            self._close(link)
+
+    def _close(self, link: Link) -> None:
+        """Ends a connection and its calls. May be called again."""
+        client = self._open.pop(link, None)
+        if client is None:
+            return
+        self.door.leave(client.visit)
+        link.abandon()
+        link.wire.close()
+        if self._left is not None and not self._open:
+            self._left.set()
+
+
+async def _contain(
+    what: str, end: Callable[[], object] | None, work: Callable[..., Awaitable[None]],
+    arguments: Sequence[object],
+) -> None:
+    with Contained(what, end):
+        await work(*arguments)

@@ -1,0 +1,1048 @@
+"""The server's end of an HTTP/2 connection (RFC 9113) that carries gRPC.
+
+It does no input or output: what arrives goes in, calls come out as events, and :meth:`Connection.take`
+returns what to send. Everything that a client can make it keep has a limit:
+
+- messages of up to ``MESSAGE_BYTES_MAX``. Those that are larger than a stream's window take turns, with
+  ``LARGE_BYTES_MAX`` at a time, and all that were not answered yet have ``HELD_BYTES_MAX``;
+- compressed messages count with their inflated size, and inflating stops at the limit;
+- frames that make work and ask for nothing, such as calls that are cancelled at once, come at a limited rate.
+
+Answers are never refused for their size. The owner bounds them: it begins few calls with large answers at a
+time, and lets streams wait for the client.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from typing import Final
+
+from quorate.shards.frontends.grpc.wire.compression import GZIP, RATIO_MAX, Damaged, inflate
+from quorate.shards.frontends.grpc.wire.headers import (
+    BEGIN,
+    LIST_BYTES_MAX,
+    SUCCESS,
+    BadHeaders,
+    Decoder,
+    Encoder,
+    Field,
+    TooManyHeaders,
+    literal,
+)
+from quorate.shards.frontends.grpc.wire.requests import Malformed, Request
+from quorate.shards.frontends.grpc.wire.status import Status
+
+PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+"""How every client begins."""
+
+# Kinds of frames.
+DATA: Final = 0
+HEADERS: Final = 1
+PRIORITY: Final = 2
+RST_STREAM: Final = 3
+SETTINGS: Final = 4
+PUSH_PROMISE: Final = 5
+PING: Final = 6
+GOAWAY: Final = 7
+WINDOW_UPDATE: Final = 8
+CONTINUATION: Final = 9
+
+# Their flags.
+END_STREAM: Final = 1
+ACK: Final = 1
+END_HEADERS: Final = 4
+PADDED: Final = 8
+HAS_PRIORITY: Final = 32
+
+# Reasons to end a stream or the connection.
+NO_ERROR: Final = 0
+PROTOCOL_ERROR: Final = 1
+FLOW_CONTROL_ERROR: Final = 3
+STREAM_CLOSED: Final = 5
+FRAME_SIZE_ERROR: Final = 6
+REFUSED_STREAM: Final = 7
+CANCEL: Final = 8
+COMPRESSION_ERROR: Final = 9
+ENHANCE_YOUR_CALM: Final = 11
+
+# Settings.
+HEADER_TABLE_SIZE: Final = 1
+ENABLE_PUSH: Final = 2
+MAX_CONCURRENT_STREAMS: Final = 3
+INITIAL_WINDOW_SIZE: Final = 4
+MAX_FRAME_SIZE: Final = 5
+MAX_HEADER_LIST_SIZE: Final = 6
+
+HEAD_BYTES: Final = 9
+"""What a frame has before its payload."""
+PREFIX_BYTES: Final = 5
+"""What a message has before its data."""
+FRAME_BYTES_MAX: Final = 16 * 1024
+"""The largest payload of a frame, both ways."""
+MESSAGE_BYTES_MAX: Final = 2 << 20
+"""The largest message of a client."""
+BODY_BYTES_MAX: Final = 3 << 20
+"""So much of a plain request may wait for the service. A message is a third longer as JSON."""
+BLOCK_BYTES_MAX: Final = 32 * 1024
+"""The largest header block."""
+STREAMS_MAX: Final = 10_000
+"""How many calls a client may have under way, unless the port says otherwise."""
+STREAM_WINDOW_BYTES: Final = 65535
+"""What a client may send for a call before the service has taken any of it: the protocol's default."""
+WINDOW_BYTES: Final = 1 << 20
+"""What may be on its way to this end, for all calls."""
+WINDOW_BYTES_MAX: Final = (1 << 31) - 1
+LARGE_BYTES_MAX: Final = 32 << 20
+"""If the client was granted this much for messages that are larger than a stream's window, others wait."""
+HELD_BYTES_MAX: Final = 128 << 20
+"""If the messages of all calls under way have more than this, further ones are refused, unless they are small
+or were granted room."""
+SMALL_BYTES: Final = 4096
+"""Messages up to this size pass however much a connection holds."""
+INFLATED_MESSAGES: Final = HELD_BYTES_MAX // MESSAGE_BYTES_MAX
+"""One :meth:`Connection.receive` inflates at most as much as so many of the largest messages. The limit on
+held bytes does not ensure that: a call that is cancelled at once holds nothing."""
+UNSENT_BYTES_MAX: Final = 16 << 20
+"""If more than this waits for the client, reads are made again later, and their answers are not kept."""
+CROWDED_BYTES: Final = 128 << 20
+CROWDED_CALLS: Final = 64
+"""If more than both wait for the client, streams should send no more. A few calls never cause that."""
+TOO_MANY_REQUESTS: Final = "too many requests"
+READY_BYTES: Final = 256 * 1024
+"""About the most that :meth:`Connection.take` returns at a time."""
+PING_S: Final = 5.0
+"""The shortest time between two pings of a client that asks for nothing else, as in etcd."""
+PING_STRIKES_MAX: Final = 2
+"""So many pings may come sooner."""
+CHORES_MAX: Final = 20_000
+"""So many frames that ask for nothing may come at once, such as those that cancel a call."""
+CHORES_PER_S: Final = 2000
+"""And so many over a longer time."""
+_REQUESTS_MAX: Final = 256
+"""Header blocks whose meaning is remembered."""
+_REMEMBERED_BYTES_MAX: Final = 256
+
+_FRAME: Final = struct.Struct(">HBBBI")
+"""The length in two parts, kind, flags and stream of a frame."""
+_PREFIX: Final = struct.Struct(">BI")
+"""Whether a message is compressed, and its length."""
+_FRAME_PREFIX: Final = struct.Struct(">HBBBIBI")
+"""Both, for a frame with one whole message."""
+
+
+def encode_refusal(text: str) -> bytes:
+    """What a client of HTTP/2 gets that is not served."""
+    return frame(SETTINGS, 0, 0, b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode())
+
+
+def too_large(size: int, size_max: int) -> str:
+    """What servers of gRPC say about a message that is too large. Clients compare this text."""
+    return f"grpc: received message larger than max ({size} vs. {size_max})"
+
+
+def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    """Encodes a frame."""
+    length = len(payload)
+    return _FRAME.pack(length >> 8, length & 0xFF, kind, flags, stream) + payload
+
+
+_LENGTHS: Final[dict[int, int]] = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
+_BEGIN_HEAD: Final = frame(HEADERS, END_HEADERS, 0, BEGIN)[:5]
+_SUCCESS_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
+"""The frames of the usual headers, up to the number of their stream."""
+
+
+def _greeting(streams_max: int) -> bytes:
+    limits = struct.pack(">HIHI", MAX_CONCURRENT_STREAMS, streams_max, MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX)
+    room = (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big")
+    return frame(SETTINGS, 0, 0, limits) + frame(WINDOW_UPDATE, 0, 0, room)
+
+
+class NotHttp2(Exception):
+    """The client does not speak HTTP/2. Nothing was sent to it."""
+
+    def __init__(self, data: bytes) -> None:
+        super().__init__("this is no client of HTTP/2")
+        self.data: Final = data
+        """What it has sent."""
+
+
+class Broken(Exception):
+    """The connection has to end. :meth:`Connection.take` still returns what tells the client why."""
+
+
+class Call:
+    """A request under way."""
+
+    __slots__ = (
+        "cancel", "credit", "drained", "failure", "has_begun", "has_ended", "held", "is_answered",
+        "is_over", "is_socket", "large_bytes", "leave", "missing", "offset", "partial", "path", "read",
+        "received", "request", "status", "stream", "take", "trailers", "unsent", "unsent_bytes", "used",
+    )
+
+    def __init__(self, stream: int, request: Request) -> None:
+        self.stream: Final = stream
+        self.request: Final = request
+        self.path: Final = request.path
+        """The method that is called."""
+        self.is_over = False
+        """Whether it was answered, or cancelled by the client. Nothing more is sent for it then."""
+        # What the client sends.
+        self.has_ended = False
+        """Whether it has sent all."""
+        self.credit = STREAM_WINDOW_BYTES
+        """How much more it may send."""
+        self.held = 0
+        """How much was received that the service has not taken. Compressed messages count as inflated."""
+        self.partial: bytearray | None = None
+        """What has come of a message that is not complete."""
+        self.missing = 0
+        """How much of it is still to come."""
+        self.received = 0
+        """How much data has come, if the client has announced how much there will be."""
+        self.large_bytes = 0
+        """Its share of ``LARGE_BYTES_MAX``."""
+        self.is_socket = False
+        """Whether it is a WebSocket, on which the client's data has no end."""
+        # What this end sends.
+        self.has_begun = False
+        self.used = 0
+        """How much of the client's window for the stream is used up."""
+        self.unsent: deque[bytes] = deque()
+        """What waits for the client's windows."""
+        self.offset = 0
+        """How much of the first part was sent."""
+        self.unsent_bytes = 0
+        self.status = -1
+        """How the call ends, once all is sent; -1: there may be more to send."""
+        self.failure = ""
+        self.trailers: list[Field] | None = None
+        # For the owner of the connection.
+        self.is_answered = False
+        """Whether somebody sees to the answer."""
+        self.take: Callable[[bytes | None, bool], object] | None = None
+        """Takes further messages."""
+        self.cancel: Callable[[], object] | None = None
+        """Ends the work for it if the client cancels it."""
+        self.leave: Callable[[], object] | None = None
+        """Tells the client to go on elsewhere, if the answer has no end of its own."""
+        self.read: bytes | None = None
+        """The message of a call that only reads, if the call may be made again."""
+        self.drained: Callable[[], object] | None = None
+        """Is told when nothing waits for the client's windows any more."""
+
+
+Event = tuple[Call, "bytes | None", bool]
+"""A call with its next message, if there is one, and whether the client has sent all. None and False: the
+call was cancelled, or has failed. The messages of a plain request of HTTP are the pieces of its body."""
+
+
+class Connection:
+    """The server's end of one connection."""
+
+    __slots__ = (
+        "_block",
+        "_calls",
+        "_chores",
+        "_chores_s",
+        "_credit",
+        "_decoder",
+        "_deferred",
+        "_encoder",
+        "_held",
+        "_in",
+        "_inflated",
+        "_is_useful",
+        "_large",
+        "_last",
+        "_last_taken",
+        "_now",
+        "_out",
+        "_overloaded",
+        "_pinged_s",
+        "_queued_large",
+        "_ready",
+        "_requests",
+        "_requests_at",
+        "_stream_window",
+        "_streams_max",
+        "_strikes",
+        "_stuck",
+        "_unsent",
+        "_waiting",
+        "_window",
+        "inflated_bytes_max",
+        "is_greeted",
+        "needing_leader",
+        "postponed",
+    )
+
+    def __init__(self, overloaded: str = TOO_MANY_REQUESTS, streams_max: int = STREAMS_MAX) -> None:
+        """``overloaded`` is the text for calls beyond ``HELD_BYTES_MAX``."""
+        self._overloaded: Final = overloaded
+        self._streams_max: Final = streams_max
+        self._in = b""
+        """A frame that is not complete."""
+        self.is_greeted = False
+        """Whether the client has shown that it speaks HTTP/2."""
+        self._calls: Final[dict[int, Call]] = {}
+        self._last = 0
+        """The last stream that the client has opened."""
+        self._last_taken = -1
+        """The last one that is served, if further calls are to be made elsewhere; -1: they are welcome."""
+        self._block: tuple[int, int, bytes] | None = None
+        """A header block that is not complete: its stream, its first flags, and what has come of it."""
+        self._decoder: Final = Decoder()
+        self._requests: Final[dict[bytes, Request]] = {}
+        """What header blocks mean, since most calls of a client have equal ones."""
+        self._requests_at = 0
+        """The count of the decoder's changes for which that holds."""
+        self._credit = WINDOW_BYTES
+        """What the client may send for all calls."""
+        self._held = 0
+        """What was received for calls under way."""
+        self._large = 0
+        """What was granted for large messages."""
+        self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
+        """Calls that wait until fewer large messages are under way."""
+        self.inflated_bytes_max = MESSAGE_BYTES_MAX
+        """How far a message is inflated. The owner may lower it for an unauthenticated client. A call that
+        needs more then waits, and its ``held`` exceeds this bound. The owner fails that call, or restores the
+        bound and calls :meth:`resume`: the first call of a valid user arrives before anything is checked."""
+        self._deferred: Final[dict[Call, int]] = {}
+        """The calls that wait for that, each with the bytes that were added to its ``held``."""
+        self._inflated = 0
+        """How much the present :meth:`receive` has inflated."""
+        self._now = 0.0
+        self._pinged_s = -math.inf
+        self._strikes = 0
+        self._is_useful = False
+        """Whether something was sent for a call since the last ping."""
+        self._chores = CHORES_MAX
+        """How many frames that ask for nothing the client may still send."""
+        self._chores_s = 0.0
+        """When that was last raised."""
+        self._encoder: Final = Encoder()
+        self._out: Final[list[bytes]] = []
+        """Frames that can be sent."""
+        self._ready = 0
+        """How many bytes they have."""
+        self._unsent = 0
+        """How many bytes wait for the client's windows."""
+        self._window = STREAM_WINDOW_BYTES
+        """How much may be sent for all calls."""
+        self._stream_window = STREAM_WINDOW_BYTES
+        """How much may be sent for a call before the client grants more."""
+        self._waiting: Final[OrderedDict[int, Call]] = OrderedDict()
+        """Calls with something to send, which take turns."""
+        self._stuck: Final[dict[int, Call]] = {}
+        """Those whose own window is used up."""
+        self.needing_leader: Final[list[Call]] = []
+        """New calls of gRPC with the metadata ``hasleader``. The owner takes them from here."""
+        self.postponed: Final[list[Call]] = []
+        """Reads whose answers found no room. The owner takes them from here, and makes them again."""
+
+    @property
+    def calls(self) -> int:
+        """How many calls are under way."""
+        return len(self._calls)
+
+    @property
+    def queued_bytes(self) -> int:
+        """How many bytes were not returned by :meth:`take` yet."""
+        return self._ready + self._unsent
+
+    @property
+    def unparsed_bytes(self) -> int:
+        """How many bytes of an unfinished frame or header block have come."""
+        return len(self._in) + (0 if self._block is None else len(self._block[2]))
+
+    def restrict(self, inflated_bytes_max: int) -> None:
+        """Lowers that bound for a client that is unauthenticated from now on, and forgets its headers."""
+        self.inflated_bytes_max = inflated_bytes_max
+        self._requests.clear()
+
+    @property
+    def crowded_bytes(self) -> int:
+        """How many bytes wait for the client, if many calls together have too much; else 0."""
+        if self._unsent > CROWDED_BYTES and len(self._waiting) + len(self._stuck) > CROWDED_CALLS:
+            return self._unsent
+        return 0
+
+    @property
+    def ready_bytes(self) -> int:
+        """How many of them wait for no window."""
+        return self._ready
+
+    # --- What comes in --------------------------------------------------------------------------------------
+
+    def receive(self, data: bytes, now: float) -> list[Event]:
+        """Handles what was received at a time in seconds. Raises :class:`Broken` and :class:`NotHttp2`."""
+        events: list[Event] = []
+        self._now = now
+        self._inflated = 0
+        if self._in:
+            data = self._in + data
+        at, end = 0, len(data)
+        if not self.is_greeted:
+            if not PREFACE.startswith(data[: len(PREFACE)]):
+                raise NotHttp2(data)
+            if end < len(PREFACE):
+                self._in = data
+                return events
+            self.is_greeted, at = True, len(PREFACE)
+            self._chores_s = now
+            self._put(_greeting(self._streams_max))
+        while at + HEAD_BYTES <= end:
+            length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
+            if length > FRAME_BYTES_MAX:
+                raise self._broken(FRAME_SIZE_ERROR, "a frame is too large")
+            after = at + HEAD_BYTES + length
+            if after > end:
+                break
+            stream = (data[at + 5] & 0x7F) << 24 | data[at + 6] << 16 | data[at + 7] << 8 | data[at + 8]
+            self._frame(data[at + 3], data[at + 4], stream, data[at + HEAD_BYTES : after], events)
+            at = after
+        self._in = data[at:] if at < end else b""
+        return events
+
+    def resume(self) -> list[Event]:
+        """Continues the calls that wait for ``inflated_bytes_max``, if it is restored. Raises
+        :class:`Broken`."""
+        events: list[Event] = []
+        if self._deferred and self.inflated_bytes_max >= MESSAGE_BYTES_MAX:
+            self._inflated = 0
+            for call in list(self._deferred):
+                self._hold(call, -self._deferred.pop(call))
+                if call.status < 0:
+                    self._messages(call, b"", events)
+        return events
+
+    def _put(self, data: bytes) -> None:
+        """Sends a frame."""
+        self._out.append(data)
+        self._ready += len(data)
+
+    def _broken(self, code: int, text: str) -> Broken:
+        """Tells the client why the connection ends. Nothing follows that."""
+        self._waiting.clear()
+        self._stuck.clear()
+        last = self._last if self._last_taken < 0 else self._last_taken
+        self._put(frame(GOAWAY, 0, 0, struct.pack(">II", last, code) + text.encode()))
+        return Broken(text)
+
+    def _frame(self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+        if self._block is not None and kind != CONTINUATION:
+            raise self._broken(PROTOCOL_ERROR, "a header block was not finished")
+        if kind == DATA:
+            self._data(flags, stream, payload, events)
+        elif kind == HEADERS:
+            if flags & (PADDED | HAS_PRIORITY):
+                payload = self._unpadded(flags, payload)
+            if flags & END_HEADERS:
+                self._headers(stream, flags, payload, events)
+            else:
+                self._block = stream, flags, payload
+        elif kind == WINDOW_UPDATE:
+            self._check(kind, stream, len(payload))
+            self._more_window(stream, int.from_bytes(payload, "big") & WINDOW_BYTES_MAX, events)
+        else:
+            self._other_frame(kind, flags, stream, payload, events)
+
+    def _other_frame(self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+        self._check(kind, stream, len(payload))
+        if kind == CONTINUATION:
+            self._continue(flags, stream, payload, events)
+        elif kind == PING:
+            if not flags & ACK:
+                self._ping(payload)
+        elif kind == SETTINGS:
+            if not flags & ACK:
+                self._settings(payload)
+            elif payload:
+                raise self._broken(FRAME_SIZE_ERROR, "an acknowledgement has settings")
+        elif kind == PUSH_PROMISE:
+            raise self._broken(PROTOCOL_ERROR, "a client cannot push")
+        elif kind != GOAWAY:  # A client that leaves closes the connection itself.
+            self._spend(1)
+            call = self._calls.get(stream) if kind == RST_STREAM else None
+            if call is not None:
+                self._finish(call)
+                events.append((call, None, False))
+
+    def _check(self, kind: int, stream: int, length: int) -> None:
+        """Raises :class:`Broken` if a frame has a wrong length or stream."""
+        if length != _LENGTHS.get(kind, length):
+            raise self._broken(FRAME_SIZE_ERROR, "a frame has a wrong length")
+        if kind in (SETTINGS, PING, GOAWAY):
+            if stream:
+                raise self._broken(PROTOCOL_ERROR, "a frame of the connection names a stream")
+        elif kind in (RST_STREAM, PRIORITY):
+            if not stream or (kind == RST_STREAM and stream > self._last):
+                raise self._broken(PROTOCOL_ERROR, "a frame names no stream")
+        elif kind == WINDOW_UPDATE and stream > self._last:
+            raise self._broken(PROTOCOL_ERROR, "a frame names a stream that was not opened")
+
+    def _spend(self, chores: int) -> None:
+        """Counts frames that make work and ask for nothing. Raises :class:`Broken` if there are too many."""
+        self._chores -= chores
+        if self._chores < 0:
+            earned = int(min((self._now - self._chores_s) * CHORES_PER_S, CHORES_MAX))
+            self._chores = min(self._chores + earned, CHORES_MAX)
+            self._chores_s = self._now
+            if self._chores < 0:
+                raise self._broken(ENHANCE_YOUR_CALM, "too many calls were cancelled, or other frames sent")
+
+    def _ping(self, payload: bytes) -> None:
+        """Answers a ping. Pings may follow one another closely only while calls are answered."""
+        self._put(frame(PING, ACK, 0, payload))
+        if self._is_useful:
+            self._is_useful = False
+            self._strikes = 0
+        elif self._now - self._pinged_s < PING_S:
+            self._strikes += 1
+            if self._strikes > PING_STRIKES_MAX:
+                raise self._broken(ENHANCE_YOUR_CALM, "too_many_pings")  # Clients know this text.
+        self._pinged_s = self._now
+
+    def _settings(self, payload: bytes) -> None:
+        if len(payload) % 6:
+            raise self._broken(FRAME_SIZE_ERROR, "settings have a wrong length")
+        self._spend(1 + len(self._stuck))
+        for at in range(0, len(payload), 6):
+            name = int.from_bytes(payload[at : at + 2], "big")
+            value = int.from_bytes(payload[at + 2 : at + 6], "big")
+            if name == HEADER_TABLE_SIZE:
+                self._encoder.limit_table(value)
+            elif name == INITIAL_WINDOW_SIZE:
+                if value > WINDOW_BYTES_MAX:
+                    raise self._broken(FLOW_CONTROL_ERROR, "a window is too large")
+                self._stream_window = value
+            elif (name == ENABLE_PUSH and value > 1) or (
+                name == MAX_FRAME_SIZE and not FRAME_BYTES_MAX <= value < 1 << 24
+            ):
+                raise self._broken(PROTOCOL_ERROR, "a setting has a wrong value")
+        self._put(frame(SETTINGS, ACK, 0, b""))
+        self._waiting.update(self._stuck)
+        self._stuck.clear()
+
+    def _more_window(self, stream: int, more: int, events: list[Event]) -> None:
+        if not stream:
+            self._window += more
+            if not more or self._window > WINDOW_BYTES_MAX:
+                code = FLOW_CONTROL_ERROR if more else PROTOCOL_ERROR
+                raise self._broken(code, "a window is changed to a wrong size")
+            return
+        call = self._calls.get(stream)
+        if call is None:
+            return
+        call.used -= more
+        if not more or self._stream_window - call.used > WINDOW_BYTES_MAX:
+            self._drop(call, FLOW_CONTROL_ERROR if more else PROTOCOL_ERROR, events)
+        elif self._stuck and self._stuck.pop(stream, None) is not None:
+            self._waiting[stream] = call
+
+    # --- Headers ---
+
+    def _unpadded(self, flags: int, payload: bytes) -> bytes:
+        begin, end = 0, len(payload)
+        if flags & PADDED:
+            if not payload:
+                raise self._broken(FRAME_SIZE_ERROR, "the length of the padding is missing")
+            begin, end = 1, end - payload[0]
+        if flags & HAS_PRIORITY:
+            begin += 5
+        if begin > end:
+            raise self._broken(PROTOCOL_ERROR, "a frame has too much padding")
+        return payload[begin:end]
+
+    def _continue(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+        if self._block is None or self._block[0] != stream:
+            raise self._broken(PROTOCOL_ERROR, "a continuation continues nothing")
+        _, first, block = self._block
+        self._spend(1)
+        block += payload
+        if len(block) > BLOCK_BYTES_MAX or not (payload or flags & END_HEADERS):
+            raise self._broken(ENHANCE_YOUR_CALM, "a header block is too large")
+        if flags & END_HEADERS:
+            self._block = None
+            self._headers(stream, first, block, events)
+        else:
+            self._block = stream, first, block
+
+    def _headers(self, stream: int, flags: int, block: bytes, events: list[Event]) -> None:
+        call = self._calls.get(stream)
+        if call is not None:
+            try:
+                self._trailers(call, flags, self._decode(block), events)
+            except Malformed:
+                self._drop(call, PROTOCOL_ERROR, events)
+            return
+        if not stream & 1 or stream <= self._last:
+            if stream & 1 and flags & END_STREAM and self._are_trailers(block):
+                self._spend(1)  # They come late, like the data in `_data`.
+                return
+            code = STREAM_CLOSED if stream == self._last else PROTOCOL_ERROR
+            raise self._broken(code, "a stream cannot be used again")
+        self._last = stream
+        request = self._requests.get(block) if self._requests_at == self._decoder.changes else None
+        if request is None:
+            try:
+                request = self._read_request(block)
+            except Malformed:
+                self._spend(1)
+                self._reset(stream, PROTOCOL_ERROR)
+                return
+        if len(self._calls) >= self._streams_max or self._last_taken >= 0:
+            self._spend(1)
+            self._reset(stream, REFUSED_STREAM)  # The client knows that it can call again.
+            return
+        call = Call(stream, request)
+        self._calls[stream] = call
+        if flags & END_STREAM:
+            call.has_ended = True
+            if request.body_bytes > 0:
+                self._drop(call, PROTOCOL_ERROR, events)
+            else:
+                events.append((call, None if request.is_grpc else b"", True))
+        elif request.needs_leader and request.is_grpc:
+            self.needing_leader.append(call)
+
+    def _decode(self, block: bytes) -> list[Field]:
+        """Raises :class:`Malformed` for a fault of this request alone."""
+        try:
+            return self._decoder.decode(block)
+        except TooManyHeaders as many:  # mypyc gives a name one type.
+            raise Malformed(str(many)) from None
+        except BadHeaders as error:
+            raise self._broken(COMPRESSION_ERROR, str(error)) from None
+
+    def _are_trailers(self, block: bytes) -> bool:
+        """Decodes the headers of a closed stream, which may change the table."""
+        try:
+            return not any(name[:1] == b":" for name, _ in self._decode(block))
+        except Malformed:
+            return False
+
+    def _read_request(self, block: bytes) -> Request:
+        """Decodes the headers of a request. Raises :class:`Malformed`."""
+        changes = self._decoder.changes
+        request = Request(self._decode(block))
+        # A short block can stand for a long list, which an unauthenticated client must not leave behind.
+        may_remember = len(block) <= _REMEMBERED_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
+        if may_remember and changes == self._decoder.changes:
+            if self._requests_at != changes or len(self._requests) >= _REQUESTS_MAX:
+                self._requests.clear()
+                self._requests_at = changes
+            self._requests[block] = request
+        return request
+
+    def _trailers(self, call: Call, flags: int, headers: list[Field], events: list[Event]) -> None:
+        """Headers behind the messages, which clients of gRPC do not send."""
+        if call.has_ended:
+            raise self._broken(STREAM_CLOSED, "a call goes on behind its end")
+        if not flags & END_STREAM or any(name[:1] == b":" for name, _ in headers):
+            self._drop(call, PROTOCOL_ERROR, events)
+            return
+        call.has_ended = True
+        self._messages(call, b"", events)
+
+    # --- Messages ---
+
+    def _data(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+        size = len(payload)
+        self._credit -= size
+        if self._credit < WINDOW_BYTES // 2:
+            if self._credit < 0:
+                raise self._broken(FLOW_CONTROL_ERROR, "the client has sent more than it may")
+            self._grant(0, WINDOW_BYTES - self._credit)
+            self._credit = WINDOW_BYTES
+        call = self._calls.get(stream)
+        if call is None:
+            if not stream & 1 or stream > self._last:
+                raise self._broken(PROTOCOL_ERROR, "data has no call")
+            # The call has ended before the client had sent all. RFC 9113, 5.1, says to discard the rest:
+            # nginx takes a second reset for the failure of a call that has succeeded.
+            self._spend(1)
+            return
+        call.credit -= size
+        if call.has_ended or call.credit < 0:
+            self._drop(call, STREAM_CLOSED if call.has_ended else FLOW_CONTROL_ERROR, events)
+            return
+        if flags & PADDED:
+            payload = self._unpadded(PADDED, payload)
+            size = len(payload)
+        call.has_ended = bool(flags & END_STREAM)
+        if not (size or call.has_ended):
+            self._spend(1)
+        if call.status >= 0:
+            return  # It has failed, and its last messages are still to be sent.
+        call.held += size
+        self._held += size
+        if self._held > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
+            if call.request.is_grpc:
+                self._refuse(call, Status.RESOURCE_EXHAUSTED, self._overloaded, events)
+            else:
+                self._drop(call, ENHANCE_YOUR_CALM, events)
+        elif (
+            call.partial is None and size >= PREFIX_BYTES and not payload[0] and call.request.body_bytes < 0
+            and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES and call.request.is_grpc
+        ):
+            events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Mostly, a frame has one message.
+        else:
+            self._messages(call, payload, events)
+
+    def _messages(self, call: Call, payload: bytes, events: list[Event]) -> None:
+        """Finds the messages that are complete now."""
+        request = call.request
+        if request.body_bytes >= 0:
+            call.received += len(payload)
+            rest = request.body_bytes - call.received
+            if rest < 0 or (rest and call.has_ended):
+                self._drop(call, PROTOCOL_ERROR, events)
+                return
+        if not request.is_grpc:
+            events.append((call, payload, call.has_ended))
+            self._widen_for_body(call)
+            return
+        if call.partial is None:
+            call.partial = bytearray()
+        partial = call.partial
+        partial += payload
+        if self._deferred and call in self._deferred:
+            return
+        at, size = 0, len(partial)
+        while size - at >= PREFIX_BYTES:
+            length = int.from_bytes(partial[at + 1 : at + PREFIX_BYTES], "big")
+            form = partial[at]
+            if form and (form != 1 or request.encoding != GZIP):
+                self._refuse_form(call, form, events)
+                return
+            if length > MESSAGE_BYTES_MAX:
+                self._refuse(call, Status.RESOURCE_EXHAUSTED, too_large(length, MESSAGE_BYTES_MAX), events)
+                return
+            end = at + PREFIX_BYTES + length
+            if end > size:
+                break
+            data = bytes(partial[at + PREFIX_BYTES : end])
+            message = self._inflate(call, data, events) if form else data
+            if message is None:
+                del partial[:at]
+                return
+            events.append((call, message, call.has_ended and end == size))
+            at = end
+        if at < size:
+            if call.has_ended:
+                self._refuse(call, Status.INTERNAL, "the last message is cut off", events)
+                return
+            del partial[:at]
+            if len(partial) >= PREFIX_BYTES:
+                self._widen(call, PREFIX_BYTES + length - len(partial))
+            return
+        call.partial = None
+        call.missing = 0
+        if call.has_ended and not at:
+            events.append((call, None, True))
+
+    def _refuse_form(self, call: Call, form: int, events: list[Event]) -> None:
+        """Fails a call whose message is neither plain nor gzip, in the words of gRPC for Go."""
+        coding = call.request.encoding.decode("latin-1")
+        if form != 1:
+            code, text = Status.INTERNAL, f"grpc: received unexpected payload format {form}"
+        elif coding in ("", "identity"):
+            code, text = Status.INTERNAL, "grpc: compressed flag set with identity or empty encoding"
+        else:
+            code = Status.UNIMPLEMENTED
+            text = f'grpc: Decompressor is not installed for grpc-encoding "{coding}"'
+            if not call.has_begun:
+                call.has_begun = True
+                block = self._encoder.begin((b"grpc-accept-encoding", b"identity,gzip"))
+                self._put(frame(HEADERS, END_HEADERS, call.stream, block))
+        self._refuse(call, code, text, events)
+
+    def _inflate(self, call: Call, data: bytes, events: list[Event]) -> bytes | None:
+        """Inflates a message, and counts it as held. None: the call has failed, or has to wait."""
+        bound, others = min(self.inflated_bytes_max, MESSAGE_BYTES_MAX), call.held - len(data)
+        is_lowered = bound < MESSAGE_BYTES_MAX
+        room = max(HELD_BYTES_MAX - self._held + len(data), SMALL_BYTES - others)
+        room = min(room, INFLATED_MESSAGES * bound - self._inflated, bound - others if is_lowered else bound)
+        room = max(room, 0)
+        try:
+            message = inflate(data, room)
+        except Damaged as error:
+            wasted = min(room, RATIO_MAX * len(data))  # The damage may be at the very end.
+            self._inflated += wasted
+            self._spend(1 + wasted // FRAME_BYTES_MAX)
+            self._refuse(call, Status.INTERNAL, f"grpc: failed to decompress the message: {error}", events)
+            return None
+        self._inflated += len(message)
+        if len(message) <= room:
+            self._hold(call, len(message) - len(data))
+            return message
+        if is_lowered:
+            self._deferred[call] = bound + 1
+            self._hold(call, bound + 1)
+            return None
+        self._spend(1 + room // FRAME_BYTES_MAX)
+        text = f"grpc: received message after decompression larger than max {MESSAGE_BYTES_MAX}"
+        self._refuse(call, Status.RESOURCE_EXHAUSTED, text if room == bound else self._overloaded, events)
+        return None
+
+    def _hold(self, call: Call, size: int) -> None:
+        call.held += size
+        self._held += size
+
+    def taken(self, call: Call, message: bytes) -> None:
+        """The service has taken a message of a call that goes on, so its client may send more."""
+        self.consumed(call, len(message) + PREFIX_BYTES)
+
+    def consumed(self, call: Call, size: int) -> None:
+        """The same for so many bytes of a plain request."""
+        if call.is_over or not size:
+            return
+        call.held -= size
+        self._held -= size
+        awaited = call.missing if call.request.is_grpc else 0
+        if call.large_bytes and call.held + awaited < STREAM_WINDOW_BYTES:
+            self._let_next(call)
+        room = STREAM_WINDOW_BYTES - call.credit - call.held
+        if room >= STREAM_WINDOW_BYTES // 2 and not call.has_ended:
+            call.credit += room
+            self._grant(call.stream, room)
+        elif not call.request.is_grpc:
+            self._widen_for_body(call)
+
+    def _widen_for_body(self, call: Call) -> None:
+        """Lets the client of a plain request go on, if the service needs more than a window at a time."""
+        if call.has_ended or call.credit >= STREAM_WINDOW_BYTES // 4 or call.held > BODY_BYTES_MAX:
+            call.missing = 0
+            return
+        wanted = BODY_BYTES_MAX + STREAM_WINDOW_BYTES - call.held
+        announced = call.request.body_bytes
+        self._widen(call, wanted if announced < 0 else min(wanted, announced - call.received))
+
+    def _widen(self, call: Call, missing: int) -> None:
+        """Lets the client send the rest of a message, even if it is larger than the window."""
+        call.missing = missing
+        if missing <= call.credit or call.has_ended:
+            return
+        if not call.large_bytes and self._large >= LARGE_BYTES_MAX:
+            self._queued_large[call.stream] = call
+            return
+        share = max(call.large_bytes, call.held + missing)
+        self._large += share - call.large_bytes
+        call.large_bytes = share
+        self._grant(call.stream, missing - call.credit)
+        call.credit = missing
+
+    def _let_next(self, call: Call) -> None:
+        """The large message of a call is done with. The next ones may come."""
+        self._large -= call.large_bytes
+        call.large_bytes = 0
+        while self._queued_large and self._large < LARGE_BYTES_MAX:
+            _, following = self._queued_large.popitem(last=False)
+            self._widen(following, following.missing)
+
+    def _grant(self, stream: int, more: int) -> None:
+        self._put(frame(WINDOW_UPDATE, 0, stream, more.to_bytes(4, "big")))
+
+    # --- Ends of calls ---
+
+    def _refuse(self, call: Call, code: int, text: str, events: list[Event]) -> None:
+        """Fails a call for what its client has sent."""
+        self.fail(call, code, text)
+        events.append((call, None, False))
+
+    def _drop(self, call: Call, code: int, events: list[Event]) -> None:
+        """Ends a call whose client breaks the protocol."""
+        self._spend(1)
+        self._finish(call)
+        self._reset(call.stream, code)
+        events.append((call, None, False))
+
+    def _reset(self, stream: int, code: int) -> None:
+        self._put(frame(RST_STREAM, 0, stream, code.to_bytes(4, "big")))
+
+    def _finish(self, call: Call) -> None:
+        """Forgets a call."""
+        call.is_over = True
+        del self._calls[call.stream]
+        self._held -= call.held
+        if call.unsent_bytes:
+            self._unsent -= call.unsent_bytes
+            call.unsent_bytes = 0
+            call.unsent.clear()
+            self._waiting.pop(call.stream, None)
+            self._stuck.pop(call.stream, None)
+        if self._queued_large:
+            self._queued_large.pop(call.stream, None)
+        if self._deferred:
+            self._deferred.pop(call, None)
+        if call.large_bytes:
+            self._let_next(call)
+
+    def cancel(self, call: Call) -> None:
+        """Ends a call at once, and drops what waits for its client."""
+        if not call.is_over:
+            self._finish(call)
+            self._reset(call.stream, CANCEL)
+
+    def under_way(self) -> list[Call]:
+        """The calls that are not over."""
+        return list(self._calls.values())
+
+    def abandon(self) -> list[Call]:
+        """The connection is lost. Returns the calls that were under way."""
+        calls = self.under_way()
+        for call in calls:
+            self._finish(call)
+        return calls
+
+    # --- What goes out --------------------------------------------------------------------------------------
+
+    def take(self) -> bytes:
+        """Returns what to send now. There may be more: call this again until it returns nothing."""
+        if self._waiting:
+            self._send_waiting()
+        if not self._out:
+            return b""
+        data = b"".join(self._out)
+        self._out.clear()
+        self._ready = 0
+        return data
+
+    def answer(self, call: Call, message: bytes) -> None:
+        """Sends the only message of a call, and ends it. Does nothing if the call is over, like all that
+        follows."""
+        size = len(message) + PREFIX_BYTES
+        if size > SMALL_BYTES and self._unsent > UNSENT_BYTES_MAX and call.read is not None:
+            self.postponed.append(call)
+            return
+        if (
+            call.has_begun or call.is_over or not call.has_ended or not self._encoder.is_ready
+            or size > FRAME_BYTES_MAX or size > self._window or size > self._stream_window - call.used
+            or self._ready >= READY_BYTES
+        ):
+            self.send(call, message)
+            self.end(call)
+            return
+        self._finish(call)
+        self._window -= size
+        self._ready += size
+        self._is_useful = True
+        stream = call.stream.to_bytes(4, "big")
+        self._out.append(b"".join((
+            _BEGIN_HEAD, stream, BEGIN,
+            _FRAME_PREFIX.pack(size >> 8, size & 0xFF, DATA, 0, call.stream, 0, size - PREFIX_BYTES), message,
+            _SUCCESS_HEAD, stream, SUCCESS,
+        )))
+
+    def send(self, call: Call, message: bytes) -> None:
+        """Sends one of several messages, as soon as the client's windows allow."""
+        prefix = _PREFIX.pack(0, len(message))
+        if len(message) <= READY_BYTES:
+            self._enqueue(call, prefix + message)
+        else:  # A copy of it would hold the node up.
+            self._enqueue(call, prefix)
+            self._enqueue(call, message)
+
+    def end(self, call: Call) -> None:
+        """Ends a call that has succeeded."""
+        self.fail(call, Status.OK, "")
+
+    def fail(self, call: Call, code: int, text: str, trailers: list[Field] | None = None) -> None:
+        """Ends a call with a status, behind the messages that were sent for it."""
+        if call.is_over or call.status >= 0:
+            return
+        call.status, call.failure, call.trailers = code, text, trailers
+        if not call.unsent_bytes:
+            self._close(call)
+
+    def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
+        """Begins the answer to a plain request of HTTP. ``length`` is -1 if it is not known."""
+        if not call.is_over:
+            call.has_begun = True
+            self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.plain(status, kind, length)))
+
+    def write(self, call: Call, parts: list[bytes]) -> None:
+        """Goes on with it, until :meth:`end`."""
+        for part in parts:
+            self._enqueue(call, part)
+
+    def leave(self, reason: str = "") -> None:
+        """Tells the client to make further calls elsewhere. Those under way go on."""
+        if self._last_taken < 0:
+            self._last_taken = self._last
+            self._put(frame(GOAWAY, 0, 0, struct.pack(">II", self._last, NO_ERROR) + reason.encode()))
+
+    def _enqueue(self, call: Call, data: bytes) -> None:
+        if call.is_over or call.status >= 0:
+            return
+        if not call.has_begun:
+            call.has_begun = True
+            self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.begin()))
+        if not data:
+            return
+        if not call.unsent_bytes:
+            self._waiting[call.stream] = call
+        call.unsent.append(data)
+        call.unsent_bytes += len(data)
+        self._unsent += len(data)
+
+    def _send_waiting(self) -> None:
+        """Lets calls take turns to send a frame, as far as the client's windows allow."""
+        while self._waiting and self._window > 0 and self._ready < READY_BYTES:
+            stream, call = self._waiting.popitem(last=False)
+            if self._stream_window - call.used <= 0:
+                self._stuck[stream] = call
+                continue
+            self._send_part(call)
+            if call.unsent_bytes:
+                self._waiting[stream] = call
+                continue
+            if call.status >= 0:
+                self._close(call)
+            if call.drained is not None:
+                call.drained()
+
+    def _send_part(self, call: Call) -> None:
+        part = call.unsent[0]
+        rest = len(part) - call.offset
+        size = min(rest, FRAME_BYTES_MAX, self._window, self._stream_window - call.used)
+        if size < rest or call.offset:
+            part = part[call.offset : call.offset + size]
+        if size == rest:
+            call.unsent.popleft()
+            call.offset = 0
+        else:
+            call.offset += size
+        call.unsent_bytes -= size
+        call.used += size
+        self._unsent -= size
+        self._window -= size
+        self._is_useful = True
+        self._put(frame(DATA, 0, call.stream, part))
+
+    def _close(self, call: Call) -> None:
+        """Ends a call for which everything was sent."""
+        stream = call.stream
+        self._finish(call)
+        self._is_useful = True
+        if not call.request.is_grpc and not call.status:
+            self._put(frame(DATA, END_STREAM, stream, b""))
+        else:
+            begin = b"" if call.has_begun else self._encoder.begin()
+            block = begin + self._encoder.end(call.status, call.failure)
+            if call.trailers is not None:
+                for name, value in call.trailers:
+                    field = literal(name, value)
+                    if len(block) + len(field) <= FRAME_BYTES_MAX:  # A larger frame would end the connection.
+                        block += field
+            self._put(frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
+        if not call.has_ended:
+            self._reset(stream, NO_ERROR)  # The client need not send the rest.
+            # Its last frame may be on its way. That is no misuse, however many calls end like this.
+            self._chores = min(self._chores + 1, CHORES_MAX)

@@ -1,0 +1,112 @@
+"""What the headers of a request say."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from quorate.router.tokens import token_in
+from quorate.shards.frontends.grpc.wire.headers import Field
+
+_PSEUDO: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b":authority": 8}
+_NEEDED: Final = 7
+_OF_CONNECTIONS: Final = frozenset({
+    b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade",
+})
+"""Headers of HTTP/1, which HTTP/2 forbids."""
+_UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+_DIGITS_MAX: Final = 8
+_GRPC: Final = b"application/grpc"
+PLAIN_PREFIX: Final = b"grpc-metadata-"
+"""What the names of metadata begin with in a plain request of HTTP."""
+
+
+class Malformed(Exception):
+    """No request can have these headers."""
+
+
+class Request:
+    """The headers of a request. Calls with equal headers share it."""
+
+    __slots__ = (
+        "body_bytes", "encoding", "headers", "is_grpc", "method", "needs_leader", "path", "timeout_s",
+        "token",
+    )
+
+    def __init__(self, headers: list[Field]) -> None:
+        """Raises :class:`Malformed`."""
+        self.headers: Final = headers
+        self.method: Final = _check(headers)
+        self.path: Final = self.get(b":path")
+        kind = self.get(b"content-type")
+        self.is_grpc: Final = (
+            self.method == b"POST" and kind.startswith(_GRPC) and kind[len(_GRPC) :][:1] in (b"", b"+", b";")
+        )
+        """Whether this is a call of gRPC. Other requests are plain HTTP."""
+        metadata = read_metadata(headers, b"" if self.is_grpc else PLAIN_PREFIX)
+        self.token: Final = metadata[0]
+        self.needs_leader: Final = metadata[1]
+        self.encoding: Final = self.get(b"grpc-encoding")
+        self.timeout_s: Final = _timeout(self.get(b"grpc-timeout"))
+        """How long the client waits for the answer; infinite if it does not say."""
+        length = self.get(b"content-length")
+        if length and not length.isdigit():
+            raise Malformed("the length is no number")
+        self.body_bytes: Final = int(length[:16]) if length else -1
+        """How much data the client has announced; -1: it has not."""
+
+    def get(self, name: bytes) -> bytes:
+        """The value of a header; empty if it is missing."""
+        for other, value in self.headers:
+            if other == name:
+                return value
+        return b""
+
+
+def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
+    """The token of a call, and whether the call needs a leader."""
+    token = authorization = b""
+    needs_leader = False
+    for name, value in headers:
+        if name == b"authorization":
+            authorization = authorization or value
+        elif name.startswith(prefix):
+            key = name[len(prefix) :]
+            if key == b"token":
+                token = token or value
+            elif key == b"authorization":
+                authorization = authorization or value
+            elif key == b"hasleader":
+                needs_leader = value == b"true"
+    return token_in(token or authorization), needs_leader
+
+
+def _check(headers: list[Field]) -> bytes:
+    """Returns the method of a request. Raises :class:`Malformed`."""
+    seen, method, is_over = 0, b"", False
+    for name, value in headers:
+        if name[:1] != b":":
+            is_over = True
+            if not name or name in _OF_CONNECTIONS or name != name.lower():
+                raise Malformed(f"a request cannot have the header {name!r}")
+            if name == b"te" and value != b"trailers":
+                raise Malformed("the header 'te' can only be 'trailers'")
+            continue
+        bit = _PSEUDO.get(name, 0)
+        if is_over or not bit or seen & bit or not value:
+            raise Malformed(f"the header {name!r} is wrong here")
+        seen |= bit
+        if bit == 1:
+            method = value
+    if seen & _NEEDED != _NEEDED:
+        raise Malformed("a request needs a method, a scheme and a path")
+    return method
+
+
+def _timeout(text: bytes) -> float:
+    if not text:
+        return math.inf
+    digits, unit = text[:-1], text[-1:]
+    if not digits.isdigit() or len(digits) > _DIGITS_MAX or unit not in _UNITS:
+        raise Malformed("grpc-timeout has up to 8 digits and a unit")
+    return int(digits) * _UNITS[unit]

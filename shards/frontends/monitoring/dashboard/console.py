@@ -1,0 +1,157 @@
+"""Watches the whole cluster for the dashboard of one node, while somebody looks at it."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from quorate.router.client.client import Client, attach
+from quorate.router.links.link import ByteLink
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.frontends.gate.gate import ITSELF
+from quorate.shards.frontends.monitoring.dashboard.overview import Overview, Sections, changes, whole
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.frontends.monitoring.measured import MeasuredNode
+from quorate.shards.frontends.monitoring.observer import Observer
+
+INTERVAL_S: Final = 1.0
+GROUPS_A_SECOND: Final = 1000
+"""Larger clusters are looked at less often, since each look takes time from the nodes' own work."""
+ANSWER_S: Final = 0.8
+"""With the usual timing, later answers are not waited for."""
+ANSWER_S_MAX: Final = 4.0
+VIEWERS_MAX: Final = 24
+FRESH_S: Final = 5.0
+"""One look serves all requests for metrics within this time."""
+
+
+class Viewer:
+    """An open page. It gets what is new, or everything if it was too slow."""
+
+    def __init__(self) -> None:
+        self._pending: Sections | None = None
+        self._news = trio.Event()
+        self._needs_all = True
+
+    def publish(self, overview: Sections, news: Sections) -> None:
+        """Offers the next state."""
+        self._needs_all = self._needs_all or self._pending is not None
+        self._pending = whole(overview) if self._needs_all else news
+        self._news.set()
+
+    async def next(self) -> Sections:
+        """Waits for the next state."""
+        await self._news.wait()
+        self._news = trio.Event()
+        found, self._pending, self._needs_all = self._pending or {}, None, False
+        return found
+
+
+class Console:
+    """Asks all nodes through the node that it runs on, so it needs no connection of its own."""
+
+    def __init__(self, node: MeasuredNode, address: str, connect: Callable[[Caller], ByteLink]) -> None:
+        """``connect`` opens a connection to the node at ``address`` inside this process, for a caller."""
+        self._node: Final = node
+        self._address: Final = address
+        self._connect: Final = connect
+        self._overview: Final = Overview(node.name)
+        self.ids: Final = SessionIds()
+        self._viewers: Final[set[Viewer]] = set()
+        self._wanted = trio.Event()
+        """Set while there is something to do."""
+        self._observer: Final = Observer(self.ids.shorten_all)
+        self._looked_s = -math.inf
+        self._client: Client | None = None
+        self._opened: trio.Event = trio.Event()
+
+    async def run(self) -> None:
+        """Runs until cancelled. It does nothing before the first request."""
+        await self._wanted.wait()
+        try:
+            name = f"dashboard of {self._node.name}"
+            async with attach([self._address], partial(self._dial, ITSELF), name=name) as client:
+                self._client = client
+                self._opened.set()
+                await self._watch(client)
+        finally:
+            self._client, self._opened = None, trio.Event()
+
+    async def client(self) -> Client:
+        """The dashboard's client, which is connected to this node only."""
+        while self._client is None:
+            self._wanted.set()
+            await self._opened.wait()
+        return self._client
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the node serves as many dashboards as it should."""
+        return len(self._viewers) >= VIEWERS_MAX
+
+    @contextmanager
+    def viewing(self) -> Iterator[Viewer]:
+        """Watches the cluster for the length of the block."""
+        viewer = Viewer()
+        self._viewers.add(viewer)
+        self._wanted.set()
+        try:
+            yield viewer
+        finally:
+            self._viewers.discard(viewer)
+
+    async def health(self) -> Sequence[Mapping[str, Any]]:
+        """The reasons that ``quorate status`` would give; none if the nodes cannot be asked in time."""
+        if trio.current_time() >= self._looked_s + FRESH_S:
+            with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.viewing() as viewer:
+                await viewer.next()
+            if limit.cancelled_caught:
+                return ()
+        found: Sequence[Mapping[str, Any]] = self._overview.sections["health"]
+        return found
+
+    def acting(self, caller: Caller) -> AbstractAsyncContextManager[Client]:
+        """A client that may do what ``caller`` may. The audit log has the caller's name."""
+        return attach([self._address], partial(self._dial, caller), name=f"dashboard of {self._node.name}")
+
+    async def _dial(self, caller: Caller, address: str) -> ByteLink:
+        await trio.lowlevel.checkpoint()
+        if address != self._address:
+            raise ConnectionRefusedError("the dashboard asks other nodes through this one")
+        return self._connect(caller)
+
+    async def _watch(self, client: Client) -> None:
+        while True:
+            if not self._viewers:
+                self._wanted = trio.Event()
+                await self._wanted.wait()
+                continue
+            began_s = trio.current_time()
+            before = self._overview.sections
+            now = await self._look(client)
+            self._looked_s = trio.current_time()
+            news = changes(before, now)
+            for viewer in self._viewers:
+                viewer.publish(now, news)
+            groups = len(now["groups"])
+            await trio.sleep_until(began_s + INTERVAL_S * max(1, math.ceil(groups / GROUPS_A_SECOND)))
+
+    async def _look(self, client: Client) -> Sections:
+        """Asks all nodes, and takes their answers."""
+        engine = self._node.engine
+        shard_map = engine.shard_map
+        infos = () if shard_map is None else sorted(shard_map.nodes.values(), key=lambda info: info.id)
+        nodes = [{"node": int(info.id), "name": info.name, "client": info.client_address} for info in infos]
+        up = engine.forwarding.up
+        connected = [int(info.id) for info in infos if info.id == engine.node or info.id in up]
+        limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)
+        observed = await self._observer.look(client, connected, limit_s)
+        # A node may have gone while the others answered.
+        connected = [node for node in connected if node == engine.node or node in up]
+        return self._overview.take(time.time(), nodes, connected, *observed)

@@ -1,0 +1,498 @@
+"""Whether the cluster is healthy, and the reasons, in words for operators.
+
+:func:`reasons` is the verdict of ``status``, ``top``, the dashboard and the alert ``QuorateNeedsAttention``.
+It includes what each node says at ``/readyz``.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
+
+from quorate.shards.engine.balancing.nodes import ZONE
+from quorate.shards.engine.balancing.rules import Rule
+from quorate.shards.frontends.monitoring.dashboard.blocking import LASTING_S
+from quorate.shards.frontends.monitoring.dashboard.releases import older_nodes, process_levels
+from quorate.shards.replica.system.hosts import computer_of
+
+GROUPS_NAMED_MAX: Final = 6
+CAUSES_MAX: Final = 3
+LAG_MAX: Final = 10_000
+"""Entries that a replica may lack before it counts as a problem."""
+DISK_FREE_MIN: Final = 0.1
+CONNECTIONS_MAX: Final = 0.9
+SLOW_S: Final = 60.0
+"""For how long slow calls count against the node that served them."""
+SLOW_MS_MIN: Final = 250
+"""Shorter calls do not count, even if the node notes them."""
+SLOW_SECONDS_MIN: Final = 3
+"""In how many of those seconds calls were slow. A single pause is no trouble."""
+CUT: Final = "are both up but cannot reach each other."
+_BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
+_SLOW_PARTS: Final = {
+    "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that machine."),
+    "replication_ms": (
+        "Groups led by {} are waiting for their followers",
+        "If other leaders are not waiting, this node's network is slow.",
+    ),
+    "wait_ms": (
+        "Reads on {} are waiting for other nodes",
+        "Its network is slow, or `quorate busiest` shows too much load.",
+    ),
+    "queue_ms": _BUSY,
+}
+"""What operators read about slow calls, by their :func:`longest_part`: what is slow, and how to find out
+why."""
+_SLOW_COMMITS: Final = (
+    "The commits of {} to the database are slow", "`quorate check perf --database URL` measures the database."
+)
+_SLOW_PARTS_ON_DATABASE: Final = {
+    **_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS, "wait_ms": _BUSY,
+}
+_BROKEN: Final = {
+    Rule.HOSTS: "two voters are on one computer", Rule.COPIES: "there are fewer copies than there could be",
+    Rule.ZONES: "the voters are in fewer zones than they could be",
+}
+_ROUND_TRIPS: Final = ("replication_ms", "wait_ms")
+"""The parts that grow with the distance between nodes."""
+
+
+class Reason(NamedTuple):
+    """Something that an operator should know."""
+
+    weight: str
+    """``bad``: calls wait or fail. ``warning``: the next failure may have that effect. ``info``: it needs no
+    action."""
+    text: str
+    more: str = ""
+    """What follows from it, or what to do."""
+    page: str = ""
+    """The page of the dashboard that shows more."""
+    names_data: bool = False
+    """Whether it names a namespace or a primitive, which the metrics must not."""
+
+
+class Copies(NamedTuple):
+    """What is wrong with the replicas of groups."""
+
+    misplaced: Mapping[str, Sequence[int]] = MappingProxyType({})
+    """By :class:`Rule`: the groups whose voters break it."""
+    incomplete: Sequence[int] = ()
+    """The groups that might stop if a computer stops now."""
+    is_stuck: bool = False
+    """Whether a group cannot elect a leader until a node returns."""
+    behind: Mapping[str, Sequence[int]] = MappingProxyType({})
+    """By node: the groups in which it has lacked the same entries for seconds."""
+
+
+def longest_part(call: Mapping[str, Any]) -> str:
+    """Returns the field of a slow call with the part that took the most time."""
+    parts = [name for name in call if name.endswith("_ms") and name != "total_ms"]
+    return max(parts, key=call.__getitem__)
+
+
+def reasons(
+    own: str, nodes: Sequence[Mapping[str, Any]], groups: Sequence[Mapping[str, Any]],
+    leaderless: Sequence[int], cluster: Mapping[str, Any] | None, circles: int,
+    settings: Mapping[str, Any] = MappingProxyType({}), slow: Iterable[Mapping[str, Any]] = (),
+    database: Mapping[str, Any] | None = None, copies: Copies | None = None,
+) -> list[Reason]:
+    """All reasons, the worst first. ``own``: the node that shows the page. ``leaderless``: the groups without
+    a leader. ``cluster``: what the leader of group 0 says, or None if it does not answer.
+    ``settings``: the last ``backup``, the namespaces that are ``full``, and the ``unused_level`` that all
+    nodes know. ``slow``: the slow calls of the last minute. ``database``: that of the status, if one keeps
+    the cluster's data."""
+    away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
+    found = [] if database is None else [*_about_database(database), *_about_processes(database)]
+    copies = copies or Copies()
+    found += _about_away(own, nodes, away, is_on_database=database is not None, is_stuck=copies.is_stuck)
+    found += [*_about_nodes(own, nodes), *_about_groups(groups, leaderless), *_about_rules(copies.misplaced)]
+    found += _about_behind(nodes, copies.behind)
+    if circles:
+        subject = "Sessions are waiting" if circles == 1 else f"{circles} sets of sessions are waiting"
+        found.append(Reason(
+            "info", f"{subject} for each other, and nothing has changed for {LASTING_S:.0f} s.",
+            "This is a deadlock if a task in each of them holds one lock and waits for the next.", "waiting",
+        ))
+    if cluster is not None:
+        found += _about_changes(cluster, database is not None)
+        if database is None:
+            found += [*_about_lost(cluster, leaderless), *_about_zones(cluster["nodes"])]
+    found += _about_settings(settings, "nodes" if database is None else "processes")
+    election_s = 0 if cluster is None else cluster.get("election_s", 0)
+    found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE, election_s)
+    if all(reason.weight == "info" for reason in found):
+        found += _unexplained(own, nodes, copies.incomplete)
+    order = ("bad", "warning", "info")
+    return sorted(dict.fromkeys(found), key=lambda reason: order.index(reason.weight))
+
+
+def _unexplained(own: str, nodes: Sequence[Mapping[str, Any]], incomplete: Sequence[int]) -> list[Reason]:
+    """Why ``status`` fails, if no other reason tells."""
+    if any(node["name"] == own and not node.get("ready", True) for node in nodes):
+        more = "It may be starting, or cut off from other nodes: ask another."
+        return [Reason("warning", "The node that answers is not ready.", more, "nodes")]
+    if incomplete:
+        text = f"{_groups(incomplete)}: a replica is catching up or moving."
+        return [Reason("info", text, "Stop no node until `quorate status --replicas` succeeds.", "groups")]
+    return []
+
+
+def _about_behind(nodes: Sequence[Mapping[str, Any]], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
+    """Nodes that do not catch up, unless they say why, or a cut link does."""
+    return [
+        Reason(
+            "warning", f"{node['name']} is not catching up: {_groups(behind[node['name']]).lower()}.",
+            "Check its disk, and that its network passes large packets. Stop no other node.", "groups",
+        ) for node in nodes if node["name"] in behind and not node["problems"] and not node.get("missed_by")
+    ]
+
+
+def _about_rules(misplaced: Mapping[str, Sequence[int]]) -> list[Reason]:
+    return [
+        Reason(
+            "warning", f"{_groups(misplaced[rule])}: {text}.",
+            "The balancer repairs this, unless it is paused or a node is down.", "groups",
+        ) for rule, text in _BROKEN.items() if misplaced.get(rule)
+    ]
+
+
+def _about_database(database: Mapping[str, Any]) -> list[Reason]:
+    found = []
+    if database["lost_writes"]:
+        found.append(Reason("bad", "The database has lost writes.", _sentence(database["lost_writes"])))
+    if database["problem"]:
+        found.append(Reason(
+            "bad", f"{database['name']} cannot use the database, so calls wait.",
+            _sentence(database["problem"]),
+        ))
+    size, bound = database["journal_bytes"], database["journal_bound_bytes"]
+    # Space that a long dump has once needed stays in the files, and is used again.
+    if size is not None and bound is not None and size > 2 * bound and database["journal_grows"]:
+        found.append(Reason(
+            "warning", f"The journal takes {size >> 20:,} MiB, over twice its bound of {bound >> 20:,} MiB.",
+            "A dump or a transaction may hold up vacuum. See docs/runbook.md#quoratejournaltoolarge.",
+            "nodes",
+        ))
+    return found
+
+
+def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
+    found, processes = [], database["processes"]
+    if not database["standbys"]:
+        is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
+        until = "one has caught up" if is_coming else "a process starts. Start another on the same database"
+        found.append(Reason(
+            "warning", "No standby could take over at once.",
+            f"If {database['name']} stops, all calls wait until {until}.", "nodes",
+        ))
+    for one in processes:
+        if one["state"] == "silent":
+            found.append(Reason(
+                "warning", f"{one['name']} has not reported for {one['silent_s']:.0f} s.",
+                "It has stopped, or cannot reach the database: see its log. It stays listed for a minute.",
+                "nodes",
+            ))
+        elif one["state"] == "lagging":
+            found.append(Reason(
+                "warning", f"{one['name']} is {one['lag_s']:.0f} s behind the journal.",
+                "It must catch up before it can take over. Check its CPU, its disk and its network.", "nodes",
+            ))
+        elif one["state"] == "unfit":
+            found.append(Reason(
+                "warning", f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
+                "If that machine is in use, a takeover ends the process. Start it with --machine.", "nodes",
+            ))
+        elif one["state"] == "loading":
+            found.append(Reason("info", f"{one['name']} is still loading its cache.", "", "nodes"))
+    older = [processes[at]["name"] for at in sorted(older_nodes(process_levels(database)))]
+    if older:
+        found.append(Reason(
+            "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+            "Upgrade the standbys first, then the active process. Then run `quorate cluster upgrade`.",
+            "nodes",
+        ))
+    return found
+
+
+def _is_reached(node: Mapping[str, Any], own: str) -> bool:
+    """Whether other nodes are connected to a node that ``own`` cannot reach."""
+    return own in node.get("missed_by", ()) and bool(node["reached_by"])
+
+
+def _about_links(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+    up = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
+    causes = {
+        (node["name"], peer): _cause(why, nodes) for node in nodes
+        for peer, why in node.get("unreachable", {}).items()
+    }
+    missed = [(name, node["name"]) for node in nodes for name in node.get("missed_by", ())]
+    found: dict[frozenset[str], Reason] = {}
+    for one, other in (*causes, *missed):
+        # A node that has taken a lost node's name has dialled that name while it replayed the log.
+        if one != other and {one, other} <= up:
+            advice = "Repair the network between them, and stop no node until then."
+            found.setdefault(frozenset(map(computer_of, (one, other))), Reason(  # Both may tell.
+                "warning", f"{one} and {other} {CUT}",
+                f"{causes.get((one, other), '')} {advice}".lstrip(), "nodes",
+            ))
+    return list(found.values())
+
+
+def _about_away(
+    own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[str], *, is_on_database: bool, is_stuck: bool
+) -> list[Reason]:
+    found = []
+    voters = [node for node in nodes if node["state"] in ("active", "leaving")]
+    computers = {computer_of(node["name"]) for node in voters}
+    absent = computers - {computer_of(node["name"]) for node in voters if node["up"]}
+    if len(computers) > 2 and 2 * len(absent) >= len(computers):
+        found.append(Reason(
+            "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
+            "It may be cut off from a healthy majority: check another node too.", "nodes",
+        ))
+    # A node that others reach is running. Replacing it would give up a healthy copy.
+    away = [node["name"] for node in nodes if node["name"] in away and not _is_reached(node, own)]
+    # Only the leader of group 0 tells which nodes are lost. One whose name is taken can never start again.
+    names = {node["name"] for node in nodes}
+    renamed = {node["name"] for node in nodes if _has_lost_its_name(node)}
+    away = [name for name in away if name not in renamed or name.rpartition(".")[0] not in names]
+    if away and is_on_database:
+        found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
+    elif away:
+        named = _by_computer(away, nodes)
+        is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "computer"
+        known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
+        causes = [known[name] for name in named if name in known][:CAUSES_MAX]
+        it, its = ("it", "its") if is_one else ("them", "their")
+        commands = ", ".join(f"`quorate member replace {name}`" for name in named[:CAUSES_MAX])
+        # A new node could not get the data of a group without a majority.
+        advice = (
+            f"Start {it} with {its} old data, or repair the network. Only if that data is lost for good, see "
+            "`quorate recover --help`."
+            if is_stuck else
+            f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have fewer copies. "
+            f"Restart {it}. If {its} data is lost for good: {commands}."
+        )
+        found.append(Reason(
+            "warning", f"{_join(named)} {'is' if is_one else 'are'} not responding.",
+            "".join(f"{_cause(why, nodes)} " for why in causes) + advice, "nodes",
+        ))
+    return found
+
+
+def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+    found = []
+    older = _by_computer([node["name"] for node in nodes if node.get("is_older")], nodes)
+    if older:
+        found.append(Reason(
+            "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+            "When all nodes are upgraded, run `quorate cluster upgrade`.", "nodes",
+        ))
+    found += _about_links(own, nodes)
+    for node in nodes:
+        computer = computer_of(node["name"])
+        for name, problem in node["problems"]:
+            if name == "disk":
+                found.append(Reason(
+                    "warning", f"The disk of {computer} is full.",
+                    "The node rejects new data until space is freed; reads still work.", "nodes",
+                ))
+            elif name != "groups":  # Those are listed with the groups.
+                found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
+        for warning in node.get("warnings", ()):
+            found.append(Reason("warning", f"{node['name']}: {warning}.", "", "nodes"))
+        disk = node["disk"]
+        is_full = any(name == "disk" for name, _ in node["problems"])
+        if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
+            share = 100 * disk["free_bytes"] / disk["size_bytes"]
+            found.append(Reason(
+                "warning", f"The disk of {computer} has only {share:.0f} % free.",
+                "A node whose disk is full rejects new data.", "nodes",
+            ))
+        if node["connections"] and node["connections"] > CONNECTIONS_MAX * node["connections_max"]:
+            found.append(Reason(
+                "warning", f"{node['name']} has {node['connections']} of {node['connections_max']} clients.",
+                "At the limit it refuses new ones.", "nodes",
+            ))
+        for alarm in node["alarms"]:
+            found.append(Reason(
+                "bad", f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
+                "Its replicas differ.", "nodes", names_data=True,
+            ))
+        for one in node.get("differing", ()):
+            found.append(Reason(
+                "bad", f"The replicas of group {one['group']} differ: {one['differs']}.",
+                "What a client reads may depend on the node. To repair it, see "
+                "docs/operations.md#repair-a-replica.", "groups",
+            ))
+    return found
+
+
+def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]) -> list[Reason]:
+    found = []
+    if leaderless:
+        one = len(leaderless) == 1
+        found.append(Reason(
+            "bad", f"{_groups(leaderless)} {'has' if one else 'have'} no leader.",
+            f"Calls to {'it' if one else 'them'} are blocked.", "groups",
+        ))
+    lagging = [group["group"] for group in groups if group["behind"] > LAG_MAX]
+    if lagging:
+        found.append(Reason(
+            "warning", f"{_groups(lagging)}: a replica is more than {LAG_MAX:,} entries behind.", "", "groups"
+        ))
+    return found
+
+
+def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Reason]:
+    found = []
+    if cluster["paused"]:
+        effect = "Slots are not evened out" if is_on_database else "Lost replicas are not replaced"
+        found.append(Reason("warning", "The balancer is paused.", f"{effect} until `quorate resume`."))
+    if cluster["moves"]:
+        count = sum(move["slots"] for move in cluster["moves"])
+        found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
+    elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
+        found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
+    zone = cluster.get("leader_zone")
+    if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):
+        found.append(Reason(
+            "info", f"No node is in the zone {zone}, which is preferred for leaders.",
+            "`quorate cluster leader-zone` chooses another, or none.", "nodes",
+        ))
+    leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
+    for name in _by_computer(leaving, cluster["nodes"]):
+        found.append(Reason("info", f"{name} is being removed.", "", "nodes"))
+    return found
+
+
+def _about_zones(nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+    """Computers without a zone, if others have one."""
+    hosts = [node for node in nodes if node["state"] != "lost" and computer_of(node["name"]) == node["name"]]
+    without = [node["name"] for node in hosts if not node.get("labels", {}).get(ZONE)]
+    if len(without) in (0, len(hosts)):
+        return []
+    return [Reason(
+        "info", f"{_join(without)} {'has' if len(without) == 1 else 'have'} no zone, but other nodes do.",
+        f"Groups may not survive the loss of a zone. Restart each with `--label {ZONE}=NAME`.", "nodes",
+    )]
+
+
+def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[Reason]:
+    """Nodes that are given up, and whose replicas no other node can take."""
+    if leaderless:  # Groups without a majority cannot replace replicas.
+        return [
+            Reason(
+                "warning", f"{node['name']} is marked as lost, but still has replicas.",
+                "Keep its old directory. If a group has no leader while all other nodes run, see `quorate "
+                "recover --help`." if _has_lost_its_name(node) else
+                "If a group has no leader, restart the node with its old directory.", "nodes",
+            ) for node in cluster["nodes"]
+            if node["state"] == "lost" and node["replicas"] and not node["connected"]
+        ]
+    active = {computer_of(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
+    if len(active) >= cluster["replicas"]:
+        return []
+    lost = [node for node in cluster["nodes"] if node["state"] == "lost" and node["replicas"]]
+    free = dict.fromkeys(computer_of(node["name"]) for node in lost if not _has_lost_its_name(node))
+    found = [
+        Reason(
+            "warning", f"{name} is lost, and no node has taken its place.",
+            "Groups with replicas on this node have fewer copies. "
+            f"`quorate member replace {name}` prints the command that starts a new one.", "nodes",
+        ) for name in free if any(node["name"] == name for node in lost)
+    ]
+    # A cluster that never had more nodes is as it was wanted.
+    if not found and (lost or cluster.get("nodes_left")):
+        found.append(Reason(
+            "warning" if lost or len(active) == 1 else "info",
+            f"Each group has only {len(active)} of {cluster['replicas']} copies.",
+            "`quorate member add` prints the command that starts another node.", "nodes",
+        ))
+    return found
+
+
+def _has_lost_its_name(node: Mapping[str, Any]) -> bool:
+    """Whether the cluster has renamed a lost node, since a new one has taken its name."""
+    return bool(node["name"].endswith(f".{node.get('node')}"))
+
+
+def _about_settings(settings: Mapping[str, Any], members: str) -> list[Reason]:
+    found = []
+    if settings.get("unused_level") is not None:
+        found.append(Reason(
+            "info", f"All {members} run the new release, but the cluster does not use its features yet.",
+            f"`quorate cluster upgrade` switches them on. After that, {members} cannot be downgraded.",
+        ))
+    backup = settings.get("backup")
+    if backup and backup["error"] is not None:
+        saved = backup["saved"]
+        why = backup["error"].removeprefix("quorate: ")
+        what = "is overdue" if backup["ended"] is None else "failed"
+        found.append(Reason(
+            "warning", f"The last backup {what} on {backup['node']}: {why}.",
+            "No backup is known to have succeeded." if saved is None else
+            f"The last successful backup was at {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
+        ))
+    for namespace, kinds in settings.get("full", {}).items():
+        name = f"The namespace {namespace!r}" if namespace else "The default namespace"
+        found.append(Reason(
+            "warning", f"{name} has reached its quota of {' and '.join(kinds).replace('_', ' ')}.",
+            "Calls that would exceed it are rejected. See `quorate quota ls` for details.", names_data=True,
+        ))
+    return found
+
+
+def _about_slow(
+    slow: Iterable[Mapping[str, Any]], parts: Mapping[str, tuple[str, str]], election_s: float
+) -> list[Reason]:
+    """Nodes that answer, but slowly. An operation that takes long by itself says nothing about its node. Nor
+    do round trips below half the election timeout: the operator has chosen it for that distance."""
+    found: dict[str, Counter[tuple[str, str]]] = {}
+    seconds: dict[str, set[int]] = {}
+    for call in slow:
+        part = longest_part(call)
+        cause, usual_ms = parts.get(part), 500 * election_s if part in _ROUND_TRIPS else 0
+        if cause is not None and call["total_ms"] >= max(SLOW_MS_MIN, usual_ms):
+            found.setdefault(call["node"], Counter())[cause] += call["calls"]
+            seconds.setdefault(call["node"], set()).add(int(call["at"]))
+    reasons = []
+    for node, causes in found.items():
+        if len(seconds[node]) >= SLOW_SECONDS_MIN:
+            (text, more), _ = causes.most_common(1)[0]
+            reasons.append(Reason(
+                "warning", f"{text.format(node)}: {causes.total():,} slow calls in the last minute.",
+                more, "slow",
+            ))
+    return reasons
+
+
+def _by_computer(names: Sequence[str], nodes: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Some names of ``nodes``. If all nodes of a computer are among them, its name stands for them."""
+    partly = {computer_of(node["name"]) for node in nodes if node["name"] not in names}
+    return list(dict.fromkeys(name if computer_of(name) in partly else computer_of(name) for name in names))
+
+
+def _groups(numbers: Sequence[int]) -> str:
+    if len(numbers) == 1:
+        return f"Group {numbers[0]}"
+    named = ", ".join(map(str, numbers[:GROUPS_NAMED_MAX]))
+    return f"{len(numbers)} groups ({named}{' …' if len(numbers) > GROUPS_NAMED_MAX else ''})"
+
+
+def _cause(why: str, nodes: Sequence[Mapping[str, Any]]) -> str:
+    """Why a peer is not connected, as a sentence. A node's name keeps its spelling."""
+    is_named = any(why.startswith(f"{node['name']} ") for node in nodes)
+    return f"{why.removesuffix('.')}." if is_named else _sentence(why)
+
+
+def _sentence(text: str) -> str:
+    return f"{text[0].upper()}{text[1:].removesuffix('.')}."
+
+
+def _join(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"

@@ -1,0 +1,287 @@
+"""What all pages of the dashboard show, composed from the answers of the nodes, and what is new in it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Container, Mapping, Sequence
+from typing import Any, Final
+
+from quorate.shards.engine.balancing.rules import Rule
+from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circles
+from quorate.shards.frontends.monitoring.dashboard.events import Feed
+from quorate.shards.frontends.monitoring.dashboard.health import SLOW_S, Copies, reasons
+from quorate.shards.frontends.monitoring.dashboard.load import Load
+from quorate.shards.frontends.monitoring.dashboard.progress import ReplicaProgress
+from quorate.shards.frontends.monitoring.dashboard.releases import (
+    known_levels,
+    older_nodes,
+    process_levels,
+    unused_level,
+)
+from quorate.shards.frontends.monitoring.observer import is_unfit
+from quorate.shards.frontends.monitoring.rates import as_processes, database_of, frame
+
+SLOW_MAX: Final = 200
+PATIENCE_S: Final = 5.0
+"""A connected node that says nothing for so long is shown as down."""
+LAG_MAX: Final = 1000
+"""Entries that a complete replica may lack, since nodes do not answer at the same moment."""
+PAUSE_S: Final = 10.0
+"""Over a longer time, rates would say little about the present."""
+KEYED: Final = frozenset(("groups", "load", "events", "slow"))
+"""Sections with rows by key, of which only the changed ones are sent."""
+
+Sections = dict[str, Any]
+
+
+class Overview:
+    """Remembers what it needs of earlier answers."""
+
+    def __init__(self, own: str) -> None:
+        """``own``: the name of the node that serves the dashboard."""
+        self._own = own
+        self._database: Mapping[str, Any] | None = None
+        """What the active process said last about the database; None for a Raft cluster."""
+        self._answers: Final[dict[int, tuple[float, Mapping[str, Any]]]] = {}
+        """The last answer of each node, and when it came."""
+        self._members: Mapping[int, Mapping[str, Any]] = {}
+        """What the leader of group 0 said last about each node."""
+        self._before: dict[int, Mapping[str, Any]] = {}
+        self._before_s = 0.0
+        self._load: Final = Load()
+        self._feed: Final = Feed()
+        self._lasting: Final = Lasting()
+        self.progress: Final = ReplicaProgress()
+        self._slow: Final[dict[int, dict[str, Any]]] = {}
+        self._slow_next = 0
+        self.sections: Sections = {}
+        """The latest state of all sections."""
+        self.led: Mapping[int, bool] = {}
+        """Every group of the cluster, and whether it has a leader, as far as a node knows."""
+        self.incomplete: Sequence[int] = ()
+        """The groups that might stop if a computer stops now."""
+
+    def take(
+        self, now_s: float, nodes: Sequence[Mapping[str, Any]], connected: Container[int],
+        new: Mapping[int, Mapping[str, Any]], cluster: Mapping[str, Any] | None,
+        contended: Sequence[Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+    ) -> Sections:
+        """Takes the nodes of the cluster, those that are connected, the answer of each that gave one, what
+        the leader of group 0 says, the contended partitions, and the nodes of each group's replicas. Returns
+        the new state of all sections."""
+        self._answers.update((node, (now_s, answer)) for node, answer in new.items())
+        # A node may be too busy to answer at once.
+        answers = {
+            node: answer for node, (at_s, answer) in self._answers.items()
+            if node in connected and now_s - at_s < PATIENCE_S
+        }
+        statuses = {node: answer["status"] for node, answer in answers.items()}
+        database = self._database = database_of(statuses) or self._database
+        if database is not None:
+            nodes, self._own = as_processes(nodes, database), database["name"]
+        elapsed_s = now_s - self._before_s
+        page = frame(nodes, statuses, self._before if elapsed_s < PAUSE_S else None, elapsed_s)
+        self._before, self._before_s = statuses, now_s
+        names = {node["node"]: node["name"] for node in nodes}
+        for node, answer in new.items():
+            self._remember(now_s, names[node], names, answer["journal"])
+        if cluster is not None:
+            self._members = {node["node"]: node for node in cluster["nodes"]}
+        levels = known_levels(nodes, statuses)
+        older, links = older_nodes(levels), _links(statuses)
+        shown = [
+            _node(
+                # An older release may not know the question.
+                {**row, "up": row["up"] or (row["node"] in older and row["node"] in connected)},
+                answers.get(row["node"]), self._members.get(row["node"]), is_older=row["node"] in older,
+            ) | {
+                "reached_by": [names[node] for node in names if links.get((node, row["node"]))],
+                "missed_by": [names[node] for node in names if links.get((node, row["node"])) is False],
+            } for row in page["nodes"]
+        ]
+        if database is not None:
+            levels = process_levels(database)
+        waiting = dict(pair for answer in answers.values() for pair in answer["waiting"])
+        groups = {
+            row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
+        }
+        self.led = _led(statuses, connected, replicas)
+        leaderless = [group for group, is_led in self.led.items() if not is_led]
+        misplaced = _misplaced(statuses)
+        self.progress.take(now_s, {node: answer["status"] for node, answer in new.items()})
+        stuck = self.progress.stuck(now_s, None if cluster is None else cluster.get("election_s"))
+        self.incomplete = sorted({
+            *_incomplete(statuses, replicas, links), *_at_risk(answers, replicas, misplaced), *leaderless,
+            *(group for its in stuck.values() for group in its),
+        })
+        is_stuck = any(
+            cluster is None or 2 * sum(node in connected for node in replicas[group]) <= len(replicas[group])
+            for group in leaderless if cluster is None or group in replicas
+        )
+        behind = {names[node]: its for node, its in stuck.items()}
+        copies = Copies(misplaced, self.incomplete, is_stuck, behind)
+        settings = {
+            **_settings(answers.values()),
+            "unused_level": unused_level(levels, None if cluster is None else cluster.get("level")),
+        }
+        slow = [call for call in self._slow.values() if now_s - call["at"] < SLOW_S]
+        locked = circles(self._lasting.of(now_s, contended))
+        self.sections = {
+            "own": self._own,
+            "cluster": {
+                "id": page["cluster"], "answers": cluster is not None,
+                "level": None if cluster is None else cluster["level"],
+                "paused": cluster is not None and cluster["paused"],
+                "moves": [] if cluster is None else cluster["moves"],
+                "map_version": max((status["map_version"] or 0 for status in statuses.values()), default=0),
+            },
+            "health": [
+                reason._asdict() for reason in reasons(
+                    self._own, shown, page["groups"], leaderless, cluster, len(locked), settings, slow,
+                    database, copies,
+                )
+            ],
+            "nodes": shown, "groups": groups, "load": self._load.shown(now_s),
+            "events": dict(self._feed.shown), "slow": dict(self._slow),
+            "contended": list(contended), "circles": locked,
+            **({} if database is None else {"database": database}),
+        }
+        return self.sections
+
+    def _remember(
+        self, now_s: float, name: str, names: Mapping[int, str], journal: Mapping[str, Any]
+    ) -> None:
+        self._load.add(now_s, journal["seconds"])
+        self._feed.add(now_s, name, journal["events"], names, is_own=name == self._own)
+        for line in journal["slow"]:
+            if "left_out" in line:
+                continue
+            self._slow_next += 1
+            at_s = round(now_s - line["ms_ago"] / 1000, 3)
+            kept = {key: value for key, value in line.items() if key not in ("number", "ms_ago", "kind")}
+            self._slow[self._slow_next] = {"at": at_s, "node": name, **kept}
+        while len(self._slow) > SLOW_MAX:
+            del self._slow[min(self._slow, key=lambda number: self._slow[number]["at"])]
+
+
+def _settings(answers: Collection[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """What every node knows of the last backup and of quotas, from the one that knows the latest. Without a
+    schedule, an old failure means nothing."""
+    latest = max(answers, key=lambda answer: answer["status"]["map_version"] or 0, default=None)
+    if latest is None:
+        return {}
+    is_scheduled = any(answer.get("saves_backups") for answer in answers)
+    return {
+        "backup": latest["status"].get("backup") if is_scheduled else None, "full": latest.get("full", {})
+    }
+
+
+def _led(
+    statuses: Mapping[int, Mapping[str, Any]], connected: Container[int],
+    replicas: Mapping[int, Sequence[int]],
+) -> dict[int, bool]:
+    """Whether each group has a leader. A node that leads it may be too busy to answer, so the word of its
+    followers counts, too. A group of which no node tells has none if all its nodes are down."""
+    found = {
+        group: any(node in connected for node in nodes) for group, nodes in replicas.items()
+    }
+    seen: dict[int, bool] = {}
+    for status in statuses.values():
+        for one in status["groups"]:
+            seen[one["group"]] = seen.get(one["group"], False) or one["leader"] is not None
+    return dict(sorted({**found, **seen}.items()))
+
+
+def _links(statuses: Mapping[int, Mapping[str, Any]]) -> dict[tuple[int, int], bool]:
+    """For each node that has answered, and each other node: whether the first is connected to the second."""
+    return {
+        (node, one["node"]): bool(one["connected"])
+        for node, status in statuses.items() for one in status.get("nodes", ()) if one["node"] != node
+    }
+
+
+def _incomplete(
+    statuses: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+    links: Mapping[tuple[int, int], bool],
+) -> list[int]:
+    """The groups whose replicas are not all there, connected and up to date. A replica is also behind if it
+    lacks entries that another one has cut from its log: they may be few, but large. Every link counts, not
+    only the leader's, since the others need each other once the leader stops."""
+    broken = [pair for pair, is_up in links.items() if not is_up]
+    applied = {
+        (node, one["group"]): one["applied"] for node, status in statuses.items() for one in status["groups"]
+    }
+    needed: dict[int, int] = {}
+    for status in statuses.values():
+        for one in status["groups"]:
+            needed[one["group"]] = max(one["commit"] - LAG_MAX, one["first"] - 1, needed.get(one["group"], 0))
+    # A node with very many groups leaves some out.
+    partial = {node for node, status in statuses.items() if status.get("groups_left_out")}
+    return [
+        group for group, nodes in sorted(replicas.items())
+        if any(applied.get((node, group), -1) < needed.get(group, 0) for node in nodes if node not in partial)
+        or any(one in nodes and other in nodes for one, other in broken)
+    ]
+
+
+def _misplaced(statuses: Mapping[int, Mapping[str, Any]]) -> dict[str, list[int]]:
+    """By rule: the groups that break it, as their leaders say."""
+    found: dict[str, set[int]] = {}
+    for status in statuses.values():
+        for rule, groups in status.get("misplaced", {}).items():
+            found.setdefault(rule, set()).update(groups)
+    return {rule: sorted(groups) for rule, groups in found.items()}
+
+
+def _at_risk(
+    answers: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+    misplaced: Mapping[str, Sequence[int]],
+) -> list[int]:
+    """The groups that cannot spare a computer although their replicas are up to date."""
+    unfit = {node for node, answer in answers.items() if is_unfit(answer)}
+    return [
+        *misplaced.get(Rule.HOSTS, ()), *misplaced.get(Rule.COPIES, ()),
+        *(group for answer in answers.values() for group in answer["status"].get("changing", ())),
+        *(group for group, nodes in replicas.items() if not unfit.isdisjoint(nodes)),
+    ]
+
+
+def _node(
+    row: Mapping[str, Any], answer: Mapping[str, Any] | None, member: Mapping[str, Any] | None, *,
+    is_older: bool,
+) -> dict[str, Any]:
+    known: Mapping[str, Any] = {} if answer is None else answer
+    status: Mapping[str, Any] = known.get("status", {})
+    return {
+        **row,
+        "state": "active" if member is None else member["state"],
+        "ready": status.get("ready", True), "labels": {} if member is None else member["labels"],
+        "problems": known.get("problems", []), "warnings": known.get("warnings", []),
+        "unreachable": known.get("unreachable", {}), "disk": known.get("disk"),
+        "connections": known.get("connections"), "connections_max": known.get("connections_max"),
+        "dashboard": known.get("dashboard"), "release": known.get("release"),
+        "alarms": status.get("alarms", []), "differing": status.get("differing", []), "is_older": is_older,
+    }
+
+
+def changes(before: Sections, now: Sections) -> Sections:
+    """What is new in ``now``: whole sections, and the changed rows and missing keys of those with keys."""
+    found: Sections = {}
+    for name, section in now.items():
+        if name in before and before[name] == section:
+            continue
+        if name not in KEYED:
+            found[name] = section
+            continue
+        former = before.get(name, {})
+        found[name] = {
+            "rows": {key: row for key, row in section.items() if former.get(key) != row},
+            "gone": [key for key in former if key not in section],
+        }
+    return found
+
+
+def whole(now: Sections) -> Sections:
+    """Everything in the form of :func:`changes`."""
+    return {
+        name: {"rows": section, "gone": []} if name in KEYED else section for name, section in now.items()
+    }

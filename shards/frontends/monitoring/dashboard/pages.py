@@ -1,0 +1,172 @@
+"""The dashboard's addresses: its files, the stream of news, and questions about single things."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing, suppress
+from importlib.resources import files
+from typing import Any, Final, cast
+
+import msgspec
+import trio
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.routing import Route
+
+from quorate.primitives.errors import OutcomeUnknown, QuorateError
+from quorate.router.client.admin import retry_refused
+from quorate.router.client.client import Client
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Denied
+from quorate.shards.frontends.monitoring.dashboard.console import Console
+from quorate.shards.frontends.monitoring.dashboard.permission import CHANGING, READING, Refusal, admit
+from quorate.shards.frontends.monitoring.dashboard.questions import Questions, WrongQuestion
+
+POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+)
+HEADERS: Final = {
+    "content-security-policy": POLICY, "x-content-type-options": "nosniff", "x-frame-options": "DENY",
+    "referrer-policy": "no-referrer", "cross-origin-resource-policy": "same-origin",
+    "cross-origin-opener-policy": "same-origin", "cache-control": "no-store",
+}
+QUESTION_S: Final = 8.0
+"""Below the time that the port gives to a request."""
+_RETRY_S: Final = 0.25
+"""The pause before a refused question is asked again."""
+_TYPES: Final = {
+    "html": "text/html; charset=utf-8", "css": "text/css; charset=utf-8",
+    "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml",
+}
+
+Ask = Callable[[dict[str, Any]], Awaitable[Any]]
+
+
+class Pages:
+    """Answers the browser."""
+
+    def __init__(self, console: Console, door: Door) -> None:
+        self._console: Final = console
+        self._door: Final = door
+        questions = Questions(console.client, console.ids)
+        self._reads: Final[dict[str, Ask]] = {
+            "primitives": questions.primitives, "primitive": questions.primitive, "slots": questions.slots,
+            "sessions": questions.sessions, "session": questions.session, "clients": questions.clients,
+            "group": questions.group,
+        }
+        self._changes: Final[dict[str, Callable[[Client, dict[str, Any]], Awaitable[Any]]]] = {
+            "move-leader": questions.move_leader, "move-slots": questions.move_slots,
+            "end-session": questions.end_session,
+        }
+        self._files: Final = {
+            entry.name: entry.read_bytes() for entry in (files(__package__) / "assets").iterdir()
+            if entry.name.rpartition(".")[2] in _TYPES
+        }
+        self.routes: Final = [
+            Route("/", self._file), Route("/assets/{name}", self._file), Route("/api/live", self._live),
+            Route("/api/{name}", self._read), Route("/api/{name}", self._change, methods=["POST"]),
+        ]
+
+    async def _file(self, request: Request) -> Response:
+        name = request.path_params.get("name", "index.html")
+        found = self._files.get(name)
+        if found is None:
+            return Response("there is no such page\n", 404, HEADERS, "text/plain")
+        return Response(found, 200, HEADERS, _TYPES[name.rpartition(".")[2]])
+
+    async def _live(self, request: Request) -> Response:
+        caller = await self._admit(request)
+        if isinstance(caller, Response):
+            return caller
+        if self._console.is_full:
+            return _json({"error": "This node serves as many dashboards as it may."}, 503)
+        return _Stream(self._news(caller), 200, HEADERS, "text/event-stream")
+
+    async def _news(self, caller: Caller) -> AsyncGenerator[bytes, None]:
+        """Server-sent events: first everything, then what has changed. They end with the right to read."""
+        with self._console.viewing() as viewer, suppress(Denied):  # The page asks again, and learns why.
+            yield b": quorate\n\n"
+            while True:
+                with self._door.gate.kept(caller, READING):
+                    news = await viewer.next()
+                yield b"data: " + msgspec.json.encode(news) + b"\n\n"
+
+    async def _read(self, request: Request) -> Response:
+        caller = await self._admit(request)
+        if isinstance(caller, Response):
+            return caller
+        ask = self._reads.get(request.path_params["name"])
+        return _UNKNOWN if ask is None else await _answer(ask, dict(request.query_params))
+
+    async def _change(self, request: Request) -> Response:
+        caller = await self._admit(request, changes=True)
+        if isinstance(caller, Response):
+            return caller
+        try:
+            arguments = msgspec.json.decode(await request.body(), type=dict[str, Any])
+        except (msgspec.DecodeError, RecursionError) as error:
+            return _json({"error": f"the request is not a JSON object: {error}"}, 400)
+        change = self._changes.get(request.path_params["name"])
+        if change is None:
+            return _UNKNOWN
+
+        async def act(arguments: dict[str, Any]) -> Any:
+            async with self._console.acting(caller) as client:
+                return await change(client, arguments)
+
+        return await _answer(act, arguments)
+
+    async def _admit(self, request: Request, *, changes: bool = False) -> Caller | Response:
+        """Who asks, or the refusal of a request that is not permitted or comes from another site's page."""
+        origin, site = request.headers.get("origin"), request.headers.get("sec-fetch-site")
+        own = f"{request.url.scheme}://{request.headers.get('host', '')}"
+        if (origin is not None and origin.lower() != own.lower()) or (changes and origin is None):
+            return _json({"error": "only the dashboard's own page may ask this"}, 403)
+        if site is not None and site not in ("same-origin", "none"):
+            return _json({"error": "only the dashboard's own page may ask this"}, 403)
+        if changes and request.headers.get("content-type") != "application/json":
+            return _json({"error": "the request must be application/json"}, 415)
+        found = await admit(self._door, request, CHANGING if changes else READING)
+        return _json({"error": found.text}, found.status) if isinstance(found, Refusal) else found
+
+
+class _Stream(StreamingResponse):
+    """Ends its source when the client has gone."""
+
+    async def stream_response(self, send: Any) -> None:
+        """Sends everything."""
+        async with aclosing(cast(AsyncGenerator[bytes, None], self.body_iterator)):
+            await super().stream_response(send)
+
+
+async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
+    """Raises only the first error of a question that asks several groups at once."""
+    try:
+        return await ask(arguments)
+    except* (WrongQuestion, QuorateError) as errors:
+        error: Exception = errors
+    while isinstance(error, ExceptionGroup):
+        error = error.exceptions[0]
+    raise error
+
+
+async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
+    """Asks again while the cluster refuses without an effect, as a group does between two leaders."""
+    with trio.move_on_after(QUESTION_S) as limit:
+        try:
+            return _json(await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline))
+        except WrongQuestion as error:
+            return _json({"error": str(error)}, 400)
+        except QuorateError as error:
+            return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
+    return _json({"error": f"the cluster did not answer within {QUESTION_S:g} s"}, 504)
+
+
+def _json(value: Any, status: int = 200) -> Response:
+    headers = {**HEADERS, "www-authenticate": "Bearer"} if status == 401 else HEADERS
+    return Response(msgspec.json.encode(value), status, headers, "application/json")
+
+
+_UNKNOWN: Final = _json({"error": "there is no such question"}, 404)

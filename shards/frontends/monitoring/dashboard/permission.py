@@ -1,0 +1,75 @@
+"""Who may look at the dashboard, and who may change something with it."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from starlette.requests import Request
+
+from quorate.router.addresses import numeric_address
+from quorate.router.tokens import token_in
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Cause, Denial
+from quorate.shards.frontends.gate.door import Door, Visit
+from quorate.shards.frontends.gate.gate import Denied, Need
+from quorate.shards.replica.system.access import RIGHTS, Right
+
+VISIT: Final = "quorate.visit"
+"""Where a request's scope has its connection."""
+READING: Final = Need("dashboard", Right.READ)
+CHANGING: Final = Need("dashboard change", Right.ADMIN)
+_BAD_TOKEN: Final = "This token is not valid."
+_OF_PROXIES: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
+
+
+class Refusal(NamedTuple):
+    """Why a request is refused."""
+
+    status: int
+    """401 if a token may help, 503 if another node may, otherwise 403."""
+    text: str
+
+
+async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
+    """Who asks, or why that is refused. The gate decides once access control is on. Before, every program
+    that reaches the port may read, and changes need a certificate or a program on this host."""
+    visit: Visit = request.scope[VISIT]
+    gate, header = door.gate, request.headers.get("authorization", "")
+    token = token_in(header.encode("latin-1"))
+    caller = visit.shown
+    try:
+        caller = await gate.identify(visit.shown, token)
+        gate.require(caller, need)
+        door.admit(visit, caller, lambda denial: None)  # A stream has a pass of its own.
+    except Denied as denied:
+        return _refusal_of(denied.denial, need, caller)
+    if header and not caller.token:  # The gate ignores a wrong token while access control is off.
+        return Refusal(401, _BAD_TOKEN)
+    if need.right == Right.ADMIN and not gate.access().is_on and (why := _objection(request, caller)):
+        gate.refuse(caller, Denial(Cause.RIGHT, why), need)
+        return Refusal(403, why)
+    return caller
+
+
+def _refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
+    """A denial of the gate, for a person in a browser."""
+    if denial.cause == Cause.RIGHT:
+        text = f"This needs the right {RIGHTS[need.right]} for everything, which {caller.user} does not have."
+        return Refusal(403 if need.right == Right.ADMIN else 401, text)
+    if denial.cause == Cause.TOKEN:
+        return Refusal(401, _BAD_TOKEN)
+    if denial.cause in (Cause.ANONYMOUS, Cause.USER):
+        return Refusal(401, "This cluster serves users only: sign in with a token.")
+    return Refusal(503, f"This node cannot serve you now: {denial.text}.")
+
+
+def _objection(request: Request, caller: Caller) -> str:
+    """Why the client may not change anything in a cluster without access control; empty if it may."""
+    if caller.user:
+        return ""
+    host = numeric_address(caller.address)
+    if host is None or not host.is_loopback:
+        return "Changes need a client certificate, or a browser on the node's own machine."
+    if any(name in request.headers for name in _OF_PROXIES):
+        return "Changes do not work through a proxy, since the node cannot tell who asks."
+    return ""

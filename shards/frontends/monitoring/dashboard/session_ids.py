@@ -1,0 +1,47 @@
+"""Session ids as the dashboard shows them: only their beginning, since whoever knows a whole id could use the
+session."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import aclosing
+from typing import Any, Final
+
+from quorate.router.client.client import Client
+from quorate.shards.frontends.monitoring.sessions import registrations
+
+DIGITS: Final = 12
+_REMEMBERED_MAX: Final = 100_000
+
+
+class SessionIds:
+    """Remembers the whole ids of those that were shown."""
+
+    def __init__(self) -> None:
+        self._whole: Final[dict[str, str]] = {}
+
+    def shorten(self, id: str) -> str:
+        """The part of an id that may be shown."""
+        if len(self._whole) >= _REMEMBERED_MAX:
+            self._whole.clear()
+        self._whole[id[:DIGITS]] = id
+        return id[:DIGITS]
+
+    def shorten_all(self, found: Iterable[dict[str, Any]], name: str) -> None:
+        """Shortens the ids that the rows have under ``name``."""
+        for one in found:
+            one[name] = self.shorten(one[name])
+
+    async def whole(self, client: Client, shown: str) -> str | None:
+        """The id that begins like this; None if there is no such session."""
+        if shown not in self._whole:
+            async with aclosing(registrations(client, client.admin)) as found:
+                async for one in found:
+                    if one["id"].startswith(shown):
+                        self.shorten(one["id"])
+                        break
+        return self._whole.get(shown)
+
+    def known(self, shown: str) -> str | None:
+        """The same, only for ids that were shown."""
+        return self._whole.get(shown)

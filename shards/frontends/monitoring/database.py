@@ -1,0 +1,136 @@
+"""What a process with ``--database`` tells operators, as the active one and as a standby."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.shards.replica.telemetry.counts import Durations
+from quorate.shards.storage.database.growth import journal_bound
+from quorate.shards.storage.database.journal import RECOVER, Look, Report
+from quorate.shards.storage.database.ports import Ports
+from quorate.shards.storage.database.reports import active_report, lacked_machines
+from quorate.shards.storage.database.roles import ACTIVE, STANDBY, Roles
+
+LAG_MS: Final = 5000
+"""A standby that is further behind would delay a takeover."""
+
+
+class DatabaseProcess:
+    """See :class:`quorate.shards.frontends.monitoring.measured.OnDatabase`. It reads what another thread
+    changes."""
+
+    def __init__(self, roles: Roles, place: Callable[[], str], schema: str) -> None:
+        """``place`` names the server and the database, without a password."""
+        self._roles: Final = roles
+        self._place: Final = place
+        self._schema: Final = schema
+
+    @property
+    def name(self) -> str:
+        return self._roles.settings.name
+
+    @property
+    def role(self) -> str:
+        return self._roles.role
+
+    @property
+    def problem(self) -> str:
+        return self._roles.problem
+
+    @property
+    def commits(self) -> Durations:
+        return self._roles.commits
+
+    @property
+    def is_lagging(self) -> bool:
+        report = self._standby_report()
+        return report is not None and report.lag_ms > LAG_MS
+
+    @property
+    def lacked_machines(self) -> list[str]:
+        report = self._standby_report()
+        return [] if report is None else lacked_machines(report, active_report(self._roles.look))
+
+    def _standby_report(self) -> Report | None:
+        roles, look = self._roles, self._roles.look
+        reports = () if look is None or roles.role != STANDBY else look.reports
+        return next((one for one in reports if one.id == roles.id), None)
+
+    @property
+    def relay_key(self) -> bytes:
+        return Ports.decode(self._roles.settings.ports).relay_key
+
+    def others(self, service: str) -> list[tuple[str, str]]:
+        roles = self._roles
+        found = {
+            one.name: Ports.decode(one.ports).addresses.get(service)
+            for one in (() if roles.look is None else roles.look.reports)
+            if one.silent_ms <= roles.settings.gone_ms and one.name != self.name
+        }
+        return sorted((name, address) for name, address in found.items() if address)
+
+    def client_is_ahead(self, text: str) -> None:
+        self._roles.doubt = text
+
+    def describe(self) -> dict[str, Any]:
+        """``docs/cli.md`` lists the fields."""
+        roles = self._roles
+        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
+        recent_us = sorted(roles.recent_commits_us.copy())
+        copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
+        bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
+        reports = [] if look is None else [
+            # This process may have changed its role since its report.
+            one._replace(role=role, silent_ms=0) if one.id == roles.id else one for one in look.reports
+        ]
+        gone_ms = roles.settings.gone_ms
+        processes = [] if look is None else _describe_processes(look._replace(reports=reports), gone_ms)
+        return {
+            "server": self._place(), "schema": self._schema, "name": self.name, "role": role,
+            "cluster": None if look is None else look.head.cluster.hex(),
+            "problem": problem or None, "needs_recover": RECOVER in problem,
+            "lost_writes": roles.lost_writes or None,
+            "takeover_s": roles.settings.takeover_ms / 1000, "lossless": roles.settings.is_lossless,
+            "takeovers": roles.takeovers, "errors": roles.errors,
+            "record": None if look is None else look.head.seq,
+            "lag_s": next((one.lag_ms / 1000 for one in reports if one.id == roles.id), None),
+            "journal_bytes": None if look is None else look.size,
+            "journal_bound_bytes": bound, "journal_grows": roles.growth.is_growing,
+            "journal_format": None if look is None else look.format,
+            "copy_bytes": copy_bytes,
+            "commit_ms": recent_us[len(recent_us) // 2] / 1000 if recent_us else None,
+            "commit_p99_ms": recent_us[len(recent_us) * 99 // 100] / 1000 if recent_us else None,
+            "standbys": sum(one["state"] == STANDBY for one in processes), "processes": processes,
+        }
+
+
+def _describe_processes(look: Look, gone_ms: int) -> list[dict[str, Any]]:
+    """The latest report of each process, by name. One that was started again hides its former start.
+
+    A report outlives its process, so ``role`` is only what the process said last. ``state`` is that role, or
+    ``silent``, ``lagging``, ``unfit`` or ``deposed`` if the role no longer describes the process.
+    """
+    found: list[dict[str, Any]] = []
+    active = active_report(look)
+    for report in sorted(look.reports, key=lambda report: report.silent_ms):
+        state, lacked = report.role, lacked_machines(report, active)
+        if report.silent_ms > gone_ms:
+            state = "silent"
+        elif state == STANDBY and report.lag_ms > LAG_MS:
+            state = "lagging"
+        elif state == STANDBY and lacked:
+            state = "unfit"
+        elif state == ACTIVE and any(one["state"] == ACTIVE for one in found):
+            state = "deposed"
+        # A pod keeps its name, and gets another address.
+        if not any(
+            one["name"] == report.name and (one["address"] == report.address or state == "silent")
+            for one in found
+        ):
+            found.append({
+                "name": report.name, "address": report.address, "role": report.role, "state": state,
+                "release": report.release, "level": report.level, "lag_s": report.lag_ms / 1000,
+                "silent_s": report.silent_ms / 1000, "lacked_machines": lacked,
+            })
+    return sorted(found, key=lambda one: (one["name"], one["address"]))

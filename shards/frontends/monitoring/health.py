@@ -1,0 +1,130 @@
+"""Whether a node serves, and if not, why. For load balancers, Kubernetes and people."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
+
+GROUPS_NAMED_MAX: Final = 8
+_DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
+
+
+class Check(NamedTuple):
+    """One condition for a node to serve."""
+
+    name: str
+    problem: str
+    """What is wrong; empty if nothing is."""
+    is_serving: bool = False
+    """Whether the node serves all the same."""
+
+
+def node_checks(node: MeasuredNode) -> list[Check]:
+    """All conditions for a node to be ready. ``/readyz``, its metric and the cluster's verdict use them."""
+    lacks = missing_directory(node.name, node.data, node.siblings, node.cluster.voters_away)
+    found = [
+        Check("processes", lacks and f"it waits for {lacks}"),
+        Check("directories", foreign_stores(node.data, node.siblings), is_serving=True),
+    ]
+    return [*(check for check in found if check.problem), *checks(node.engine)]
+
+
+def checks(engine: Engine) -> list[Check]:
+    """The conditions that the engine knows."""
+    formed = engine.shard_map is not None
+    leaderless = [
+        group for group, driver in sorted(engine.groups.items())
+        if driver.replica.is_voter and not driver.replica.leader
+    ]
+    found = [
+        Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
+        Check("store", "the store is temporarily rejecting writes" if engine.writer.is_stalled else ""),
+        Check("groups", _groups_text("no leader", leaderless)),
+        Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
+        Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
+    ]
+    if not engine.ready and not any(check.problem and not check.is_serving for check in found):
+        found.append(Check("replicas", "the node is still creating or opening its replicas"))
+    else:
+        found.append(Check("replicas", _groups_text("catching up", engine.catching_up())))
+    return found
+
+
+def standby_checks(process: OnDatabase) -> list[Check]:
+    """All conditions for a process without a running node to be ready: it could take over."""
+    is_loading = process.role == "loading" and not process.problem
+    cache = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
+    found = [Check("database", process.problem), Check("cache", cache)]
+    # It stays ready, or a rolling update that removes an unused machine would never get on.
+    lack = machines_lack(process)
+    return [*found, Check("machines", lack, is_serving=True)] if lack else found
+
+
+def machines_lack(process: OnDatabase) -> str:
+    """Names the machines that a standby lacks, and the remedy. Empty if it has all."""
+    lacked = ", ".join(process.lacked_machines)
+    return lacked and (
+        f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
+        "this process: start it with --machine"
+    )
+
+
+def standby_text(database: Mapping[str, Any]) -> str:
+    """What a process without a running node is, why it waits, and which process is active. ``database``: what
+    the process describes."""
+    role, problem = database["role"], database["problem"]
+    if problem:
+        why = f"It {'cannot serve' if role == 'active' else 'cannot take over'} at present: {problem}"
+    elif role == "active":
+        why = "It has become active, and is starting to serve: load this page again."
+    elif role == "standby":
+        why = "It is a standby: it follows the database, and takes over when the active process stops."
+    elif database["record"] is None:
+        why = "It is connecting to the database."
+    else:
+        why = "It is loading its cache from the database. Then it can take over."
+    lines = [
+        f"{database['name']} is a process of Quorate on the database {database['server']}, schema "
+        f"{database['schema']}.", why,
+    ]
+    active = next(
+        (f"{one['name']} ({one['address']})" for one in database["processes"] if one["state"] == "active"), ""
+    )
+    if role != "active" and database["record"] is not None:
+        if problem:
+            lines.append(f"At its last contact with the database, {active or 'no process'} was active.")
+        elif active:
+            lines.append(f"{active} is active. The dashboard is at the --admin address of that process.")
+        else:
+            lines.append("No process is active.")
+    return "\n".join([*lines, "", "This address also has /metrics, /livez and /readyz.", ""])
+
+
+def _groups_text(what: str, groups: Sequence[int]) -> str:
+    if not groups:
+        return ""
+    named = ", ".join(map(str, groups[:GROUPS_NAMED_MAX]))
+    more = len(groups) - GROUPS_NAMED_MAX
+    return f"{what} in group {named}" + (f" and {more} more" if more > 0 else "")
+
+
+def is_ready(found: Sequence[Check]) -> bool:
+    """Whether the node serves."""
+    return not any(check.problem and not check.is_serving for check in found)
+
+
+def describe(found: Sequence[Check], *, verbose: bool) -> str:
+    """The answer's text: ``ok``, or a line for each problem. ``verbose``: a line for each check."""
+    failed = not is_ready(found)
+    if not verbose and not any(check.problem for check in found):
+        return "ok\n"
+    lines = [
+        f"[{'!' if check.is_serving else '-'}] {check.name}: {check.problem}" if check.problem
+        else f"[+] {check.name}: ok"
+        for check in found if verbose or check.problem
+    ]
+    return "\n".join([*lines, "not ready" if failed else "ready", ""])

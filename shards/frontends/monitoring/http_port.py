@@ -1,0 +1,339 @@
+"""The HTTP port for operators. Nothing here is imported unless the port is on.
+
+Starlette answers the requests, and hypercorn speaks HTTP. The connections are limited in number, and in the
+time that they may take, since they share the process with the node.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Awaitable, Callable, MutableMapping, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from typing import Any, Final, cast
+
+import trio
+from hypercorn.app_wrappers import ASGIWrapper
+from hypercorn.config import Config
+from hypercorn.trio.tcp_server import TCPServer
+from hypercorn.trio.worker_context import WorkerContext
+from hypercorn.typing import ConnectionState
+from prometheus_client import CONTENT_TYPE_LATEST
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+from starlette.routing import Route
+
+from quorate.router.addresses import numeric_address
+from quorate.router.links.network import host_of
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.standing import Cause, Denial
+from quorate.shards.frontends.gate.connection_limits import ClientLimits
+from quorate.shards.frontends.gate.door import Door, Visit
+from quorate.shards.frontends.gate.gate import Denied, Gate
+from quorate.shards.frontends.monitoring.dashboard.console import Console
+from quorate.shards.frontends.monitoring.dashboard.pages import Pages
+from quorate.shards.frontends.monitoring.dashboard.permission import VISIT
+from quorate.shards.frontends.monitoring.health import (
+    Check,
+    describe,
+    is_ready,
+    node_checks,
+    standby_checks,
+    standby_text,
+)
+from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.metrics import exposition, standby_exposition
+from quorate.shards.runtime.process.faults import Contained, keep_running
+
+CONNECTIONS_MAX: Final = 64
+"""Only a connection on which a user's request is under way counts as authenticated. So a new connection takes
+the place of the one that has rested for longest, and silent programs cannot keep health checks away."""
+REQUEST_S: Final = 10.0
+"""From the first byte of a request to the first byte of its answer."""
+IDLE_S: Final = 90.0
+"""A connection without a request is closed after this time. Prometheus asks at least once a minute."""
+SEND_S: Final = 10.0
+"""A client that reads nothing for this time is disconnected."""
+REQUESTS_MAX: Final = 8
+"""Requests under way on one connection of HTTP/2, including those that the client has reset."""
+HEAD_BYTES_MAX: Final = 16 << 10
+BODY_BYTES_MAX: Final = 64 << 10
+
+Scope = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
+Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
+App = Callable[[Scope, Receive, Send], Awaitable[None]]
+
+
+class HttpPort:
+    """Serves the operators of one node."""
+
+    def __init__(
+        self, node: MeasuredNode | None, hosts: Sequence[str], gate: Gate | None = None, *,
+        needs_tls: bool = False, only_health: bool = False, console: Console | None = None,
+        standby: OnDatabase | None = None, conditions: Callable[[], Sequence[Check]] | None = None,
+    ) -> None:
+        """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
+        has the names of this host. Requests for other names are refused, so that no web page can have a
+        browser ask here. Numeric addresses always work.
+
+        With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
+        With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
+        A process that may take over gives ``standby`` instead of ``node``: it has metrics, and says at ``/``
+        what it waits for. ``conditions`` replaces both."""
+        self._standby: Final = standby
+        self._conditions: Final = conditions
+        self._node: Final = node
+        name = "the port for health checks" if only_health else "the admin endpoint"
+        self._door: Final = Door(gate or Gate(), name, ClientLimits(CONNECTIONS_MAX))
+        self._credentials: Final = self._door.gate.credentials if needs_tls else None
+        self._config: Final = Config()
+        self._config.errorlog = None  # Errors go to the node's own log.
+        self._config.h11_max_incomplete_size = HEAD_BYTES_MAX
+        self._config.h2_max_header_list_size = HEAD_BYTES_MAX
+        self._config.h2_max_concurrent_streams = REQUESTS_MAX
+        self._config.ssl_handshake_timeout = REQUEST_S
+        self._config.keep_alive_timeout = IDLE_S
+        self._config.include_server_header = False
+        routes = [Route("/livez", self._live), Route("/readyz", self._ready)]
+        if not only_health and node is not None:
+            routes.append(Route("/metrics", self._metrics))
+        elif not only_health and standby is not None:
+            routes += [Route("/metrics", self._standby_metrics), Route("/", self._standby_page)]
+        self._console: Final = console
+        if console is not None:
+            routes += Pages(console, self._door).routes
+        self._app: Final = Guard(cast(App, Starlette(routes=routes)), hosts)
+        self._open: Final[set[LimitedStream]] = set()
+
+    @trio.lowlevel.enable_ki_protection
+    async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
+        """Serves until cancelled. Closes ``listeners``."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.serve_listeners, self._serve, list(listeners))
+            if self._console is not None:
+                nursery.start_soon(keep_running, "the dashboard", self._console.run)
+            try:
+                await trio.sleep_forever()
+            finally:
+                # hypercorn shields what it sends from being cancelled, but not from a closed connection.
+                for stream in self._open:
+                    stream.socket.close()
+
+    @trio.lowlevel.enable_ki_protection
+    async def _serve(self, accepted: trio.SocketStream) -> None:
+        context = WorkerContext(None)
+        # hypercorn would keep a connection that the client has closed until it has been idle for long enough.
+        stream = LimitedStream(accepted, context.terminated.set)
+        try:
+            visit = self._door.enter(Caller(host_of(accepted)), lambda denial: stream.abort())
+        except Denied:
+            accepted.socket.close()
+            return
+        self._open.add(stream)
+        try:
+            # Requests are contained by themselves. hypercorn raises all kinds of errors for malformed ones.
+            with Contained("a connection to the port for operators", misuse=Exception), stream.work:
+                secured: Any = stream
+                if self._credentials is not None:
+                    tls = self._credentials.accepting
+                    secured = trio.SSLStream(cast(Any, stream), tls, server_side=True, https_compatible=True)
+                certify = cache(partial(self._certify, visit, secured))
+                app = ASGIWrapper(cast(Any, partial(self._handle, stream, visit, certify)))
+                await TCPServer(app, self._config, context, ConnectionState({}), secured).run()
+        finally:
+            self._door.leave(visit)
+            self._open.discard(stream)
+            stream.socket.close()
+
+    def _certify(self, visit: Visit, secured: Any) -> str | None:
+        """Tells the door the client's certificate, after the handshake. Returns why it is refused."""
+        if self._credentials is None:
+            return None
+        try:
+            objection = self._door.certify(visit, self._credentials.shown(secured._ssl_object))
+        except ValueError as error:
+            objection = str(error)
+        if objection:
+            self._door.refuse(visit, Denial(Cause.CERTIFICATE, objection))
+        return objection
+
+    async def _handle(
+        self, stream: LimitedStream, visit: Visit, certify: Callable[[], str | None], scope: Scope,
+        receive: Receive, send: Send,
+    ) -> None:
+        """Handles a request."""
+        app: Any = self._app
+        if objection := certify():
+            app = _plain(f"the client is refused: {objection}\n", 403)
+        elif stream.requests >= REQUESTS_MAX:
+            app = _plain(f"the connection already has {REQUESTS_MAX} requests under way\n", 429)
+        scope[VISIT] = visit
+        stream.requests += 1
+        try:
+            await app(scope, receive, partial(stream.answer, send))
+        finally:
+            stream.requests -= 1
+            if not stream.requests:
+                self._door.doubt(visit)
+
+    # --- Pages ----------------------------------------------------------------------------------------------
+
+    async def _metrics(self, request: Request) -> Response:
+        assert self._node is not None
+        # One node speaks for the cluster, since it has to ask all others.
+        console = self._console if self._node.cluster.leads_cluster else None
+        health = () if console is None else await console.health()
+        parts = []
+        for part in exposition(self._node, health):
+            parts.append(part)
+            await trio.lowlevel.checkpoint()  # The node's own work goes on in between.
+        return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
+
+    async def _standby_metrics(self, request: Request) -> Response:
+        assert self._standby is not None
+        return Response(b"".join(standby_exposition(self._standby)), media_type=CONTENT_TYPE_LATEST)
+
+    async def _standby_page(self, request: Request) -> Response:
+        assert self._standby is not None
+        page = _plain(standby_text(self._standby.describe()))
+        page.headers["x-content-type-options"] = "nosniff"  # It quotes the database.
+        return page
+
+    async def _live(self, request: Request) -> Response:
+        """The event loop runs, or there would be no answer."""
+        return _plain("ok\n")
+
+    async def _ready(self, request: Request) -> Response:
+        if self._conditions is not None:
+            found = self._conditions()
+        elif self._standby is not None:
+            found = standby_checks(self._standby)
+        else:
+            assert self._node is not None
+            found = node_checks(self._node)
+        text = describe(found, verbose="verbose" in request.query_params)
+        return _plain(text, 200 if is_ready(found) else 503)
+
+
+def _plain(text: str, status: int = 200) -> Response:
+    return PlainTextResponse(text, status, {"cache-control": "no-store"})
+
+
+class LimitedStream:
+    """A connection whose steps may take only so long."""
+
+    def __init__(self, stream: trio.SocketStream, ended: Callable[[], Awaitable[None]]) -> None:
+        """``ended`` is called when nothing more will arrive."""
+        self.socket: Final = stream.socket
+        self.work: Final = trio.CancelScope()
+        """Around all that serves the connection. hypercorn's tasks for HTTP/2 do not end with it."""
+        self._ended: Final = ended
+        self._stream: Final = stream
+        self._due_s = trio.current_time() + REQUEST_S
+        self._is_asked = True
+        """Whether a request has begun that has no answer yet. The first one must come at once."""
+        self._receiving: trio.CancelScope | None = None
+        self.requests = 0
+        """How many requests are under way."""
+
+    async def receive_some(self, bytes_max: int | None = None) -> bytes:
+        """Returns no bytes at the end of the connection, or if the client has taken too long."""
+        with trio.CancelScope(deadline=self._due_s) as self._receiving, suppress(trio.BrokenResourceError):
+            data = await self._stream.receive_some(bytes_max)
+            if data:
+                if not self._is_asked:
+                    self._is_asked = True
+                    self._due_s = trio.current_time() + REQUEST_S
+                return bytes(data)
+        # A request that is under way may still finish.
+        self.work.deadline = min(self.work.deadline, trio.current_time() + REQUEST_S)
+        await self._ended()
+        return b""
+
+    def abort(self) -> None:
+        """Closes the connection, and ends its work."""
+        self.socket.close()
+        self.work.cancel()
+
+    async def answer(self, send: Send, message: MutableMapping[str, Any]) -> None:
+        """Sends a part of an answer. A client of HTTP/2 can hold that up while it reads all that comes."""
+        with trio.move_on_after(SEND_S) as limit:
+            await send(message)
+        if limit.cancelled_caught:
+            self.abort()
+
+    async def send_all(self, data: bytes) -> None:
+        """Raises ``trio.BrokenResourceError`` if the client does not read."""
+        with trio.move_on_after(SEND_S) as limit:
+            await self._stream.send_all(data)
+        if limit.cancelled_caught:
+            self.abort()
+            raise trio.BrokenResourceError("the client does not read")
+        self._is_asked = False
+        self._due_s = trio.current_time() + IDLE_S
+        if self._receiving is not None:
+            self._receiving.deadline = self._due_s
+
+    async def wait_send_all_might_not_block(self) -> None:
+        """Part of the interface of streams."""
+        await self._stream.wait_send_all_might_not_block()
+
+    async def send_eof(self) -> None:
+        """Says that nothing more will be sent."""
+        await self._stream.send_eof()
+
+    async def aclose(self) -> None:
+        """Closes the connection."""
+        await self._stream.aclose()
+
+
+class _Unsent(Exception):
+    """The client has broken off, or does not keep to the protocol, so it gets no answer."""
+
+
+class Guard:
+    """Refuses requests with a foreign host name or a large body, before anything looks at them."""
+
+    def __init__(self, app: App, hosts: Sequence[str]) -> None:
+        self._app: Final = app
+        self._hosts: Final = frozenset(("localhost", *(host.lower().rstrip(".") for host in hosts)))
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handles one request."""
+        if scope["type"] != "http":
+            return  # No page here takes a WebSocket.
+        headers: dict[bytes, bytes] = dict(scope["headers"])
+        # Every browser names a host. Checks by HTTP 1.0, such as HAProxy's, need not.
+        host = headers.get(b"host", b"localhost").decode("latin-1")
+        size = headers.get(b"content-length", b"0")
+        refusal: Response | None = None
+        if not self._is_own(host):
+            refusal = _plain(f"this node is not known as {host!r}: use its address\n", 421)
+        elif b"transfer-encoding" in headers:
+            refusal = _plain("the request needs a content-length\n", 411)
+        elif not size.isdigit() or int(size) > BODY_BYTES_MAX:
+            refusal = _plain(f"the request may have a body of up to {BODY_BYTES_MAX} bytes\n", 413)
+        if refusal is not None:
+            await refusal(scope, cast(Any, receive), cast(Any, send))
+            return
+
+        async def send_on(message: MutableMapping[str, Any]) -> None:
+            try:
+                await send(message)
+            except Exception as error:
+                raise _Unsent(repr(error)) from error
+
+        with Contained(f"the answer to {scope['path']!r}", misuse=_Unsent):  # Starlette sends status 500.
+            await self._app(scope, receive, send_on)
+
+    def _is_own(self, host: str) -> bool:
+        name = host.rpartition("]")[0].removeprefix("[") if host.startswith("[") else host.partition(":")[0]
+        return name.lower().rstrip(".") in self._hosts or numeric_address(name) is not None
+
+
+def host_names(*configured: str) -> list[str]:
+    """The names by which this computer may be asked."""
+    own = socket.gethostname()
+    return [*configured, own, own.partition(".")[0]]

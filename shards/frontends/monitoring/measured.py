@@ -1,0 +1,182 @@
+"""The parts of a node that its metrics are read from."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Protocol
+
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.gate.refused_clients import RefusedClients
+from quorate.shards.replica.telemetry.counts import Durations
+from quorate.shards.runtime.peers.queue import QueueStatistics
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
+
+
+class Clients(Protocol):
+    """The port for clients."""
+
+    @property
+    def connections(self) -> int:
+        """Open connections."""
+
+    @property
+    def clients_max(self) -> int:
+        """How many there may be."""
+
+    @property
+    def refused(self) -> RefusedClients:
+        """Those that were refused."""
+
+    def name_of(self, connection: int) -> str:
+        """What the client of a connection calls itself."""
+
+
+class EtcdClients(Protocol):
+    """A port for clients of etcd."""
+
+    @property
+    def connections(self) -> int:
+        """Open connections."""
+
+    @property
+    def clients_max(self) -> int:
+        """How many there may be."""
+
+    @property
+    def refused(self) -> RefusedClients:
+        """Those that were refused."""
+
+    @property
+    def unauthenticated_calls(self) -> int:
+        """Calls that were refused because the gate could not identify their callers."""
+
+    @property
+    def watches(self) -> int:
+        """Open watches."""
+
+
+class GrpcCounts(NamedTuple):
+    """Those of the port for the gRPC API."""
+
+    connections: int
+    connections_max: int
+    refused: int
+    failed: int
+    unauthenticated_calls: int
+    sessions: int
+
+
+class AuditLog(Protocol):
+    """The file of the audit log."""
+
+    @property
+    def written(self) -> int:
+        """Lines that were written."""
+
+    @property
+    def lost(self) -> int:
+        """Lines that could not be written."""
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last line could not be written."""
+
+
+class PeerLinks(Protocol):
+    """The connections to other nodes."""
+
+    def statistics(self) -> dict[str, QueueStatistics]:
+        """The queue to each connected peer, by the peer's name."""
+
+    def problems(self) -> dict[str, str]:
+        """Why each peer is not connected, by its name, as far as known."""
+
+
+class OnDatabase(Protocol):
+    """A process of a cluster whose data is in a database."""
+
+    @property
+    def name(self) -> str:
+        """Its own name. The node has the same name in all processes."""
+
+    @property
+    def role(self) -> str:
+        """``active``, ``standby``, or ``loading`` until its cache has caught up."""
+
+    @property
+    def problem(self) -> str:
+        """Why it can neither serve nor take over; empty if it can."""
+
+    @property
+    def commits(self) -> Durations:
+        """How long its commits took."""
+
+    @property
+    def is_lagging(self) -> bool:
+        """Whether it is a standby that would need long to take over."""
+
+    @property
+    def lacked_machines(self) -> list[str]:
+        """The machines of users that the active process knows, and this standby does not."""
+
+    @property
+    def relay_key(self) -> bytes:
+        """The key with which standbys sign the addresses of the clients that they pass on to it."""
+
+    def others(self, service: str) -> list[tuple[str, str]]:
+        """The name of each other process that runs, and its address for a service such as ``etcd``."""
+
+    def client_is_ahead(self, text: str) -> None:
+        """A client has seen more than the database had."""
+
+    def describe(self) -> dict[str, Any]:
+        """The database and all processes as plain values, for the status."""
+
+
+class CertificateNews:
+    """What is known of a node's certificates. It changes."""
+
+    __slots__ = ("first_ends", "is_refused", "warnings")
+
+    def __init__(self, warnings: list[str], first_ends: dict[str, float]) -> None:
+        self.warnings: Final = warnings
+        """What is wrong with them, or soon will be."""
+        self.first_ends: Final = first_ends
+        """By file: when the first of its certificates ends, in seconds since 1970."""
+        self.is_refused = False
+        """Whether new files cannot be used, so that the former ones stay in use."""
+
+
+class MeasuredNode(NamedTuple):
+    """A node."""
+
+    name: str
+    data: Path
+    engine: Engine
+    clients: Clients
+    peers: PeerLinks
+    cluster: ClusterAccess
+    audit: AuditLog | None
+    """None: the node keeps no audit log."""
+    certificates: CertificateNews
+    etcd: dict[str, EtcdClients]
+    """The ports for clients of etcd, by address. They are added as soon as they exist."""
+    grpc: Callable[[], GrpcCounts] | None
+    """None: the node has no port for the gRPC API."""
+    database: OnDatabase | None = None
+    """None: the node keeps its data on its disk."""
+    siblings: frozenset[str] = frozenset()
+    """The further nodes that run on its computer."""
+
+    def stored_bytes(self) -> int:
+        """The size of all files in the node's directory."""
+        found = 0
+        for folder, _, names in os.walk(self.data):
+            for name in names:
+                try:
+                    found += os.lstat(os.path.join(folder, name)).st_size
+                except FileNotFoundError:
+                    continue  # The store has just deleted it.
+        return found

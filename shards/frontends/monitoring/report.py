@@ -1,0 +1,73 @@
+"""What a node tells about itself in a support bundle: settings, limits, disk and counts.
+
+It names each thing that goes in, so that no key, value or secret can."""
+
+from __future__ import annotations
+
+import os
+import platform
+import resource
+from typing import Any, Final
+
+from quorate.shards.frontends.monitoring.measured import MeasuredNode
+from quorate.shards.replica.telemetry.counts import CallCounts
+from quorate.shards.runtime.process.config import Address, NodeConfig, address_text
+
+_LIMITS: Final = {
+    "open_files": resource.RLIMIT_NOFILE, "memory_bytes": resource.RLIMIT_AS,
+    "file_bytes": resource.RLIMIT_FSIZE, "core_bytes": resource.RLIMIT_CORE,
+}
+
+
+def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
+    """The node's report, as plain values."""
+    disk, counts = os.statvfs(config.data), node.engine.counts
+    found: dict[str, Any] = {
+        "name": config.name,
+        "python": platform.python_version(),
+        "system": platform.platform(),
+        "processors": os.cpu_count(),
+        "settings": {
+            "listen": _text(config.listen), "peer": _text(config.peer), "admin": _text(config.admin),
+            "health": _text(config.health),
+            "advertise": _text(config.advertise), "groups": config.groups, "replicas": config.replicas,
+            "together": config.together, "spare": config.spare, "tls": config.tls is not None,
+            "allows_plaintext": config.allows_plaintext, "accepts_tokens": config.accepts_tokens,
+            "slow_ms": config.engine.slow_ms,
+            "cache_bytes": {
+                "state": config.engine.cache_bytes, "log": config.engine.log_cache_bytes,
+                "store": config.store_cache_bytes,
+            },
+        },
+        "limits": {name: list(resource.getrlimit(limit)) for name, limit in _LIMITS.items()},
+        "disk": {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize},
+        "connections": node.clients.connections,
+        "connections_refused": node.clients.refused.crowded,
+        "connections_failed": node.clients.refused.failed,
+        "watches": node.engine.watches.streams, "watches_lost": node.engine.watches.lost,
+        "store_stalled": node.engine.writer.is_stalled,
+        "queued_bytes": {name: queue.queued_bytes for name, queue in node.peers.statistics().items()},
+        "elections_won": counts.elected,
+        "leaderships_lost": counts.leaderships_lost,
+        "entries_applied": counts.entries,
+        "slow_calls": counts.slow.count,
+        "refusals": {str(code): count for code, count in enumerate(counts.refused) if count},
+        "commands": {str(type_): _calls(calls) for type_, calls in counts.commands.items()},
+        "queries": {str(type_): _calls(calls) for type_, calls in counts.queries.items()},
+    }
+    if config.admin is not None:  # Otherwise its libraries are not loaded.
+        from quorate.shards.frontends.monitoring.metrics import exposition
+
+        found["metrics"] = b"".join(exposition(node)).decode()
+    return found
+
+
+def _text(address: Address | None) -> str | None:
+    return None if address is None else address_text(address)
+
+
+def _calls(calls: CallCounts) -> dict[str, Any]:
+    return {
+        "outcomes": {str(code): count for code, count in enumerate(calls.outcomes) if count},
+        "durations": list(calls.durations.buckets), "total_ms": calls.durations.sum_us // 1000,
+    }

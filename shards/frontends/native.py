@@ -1,0 +1,463 @@
+"""Serves clients: their connections and handshakes, and the frames to and from the engine.
+
+If a client breaks the protocol, its own connection is closed, and nothing else is affected.
+
+A connection has no task of its own, since that would cost more than all the rest: the node's poller calls
+back for what arrives. A task runs only while it has to wait for something else: the gate, or a client that
+does not read.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, Final, Protocol
+
+import trio
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import limit_silence
+from quorate.router.links.link import ByteLink, LinkLost, SocketLink
+from quorate.router.links.memorylink import memory_pair
+from quorate.router.links.network import SYSTEM, Poller, Transfer
+from quorate.router.links.tlslink import TlsTransfer
+from quorate.router.shardmap import ShardMap
+from quorate.router.tls.certificates import REVOKED
+from quorate.router.tls.tlssession import TlsSession
+from quorate.router.wire.connection import (
+    CAPABILITIES,
+    Capabilities,
+    Connection,
+    Hello,
+    NoCommonVersion,
+    Role,
+    State,
+    Welcome,
+    decode_hello,
+    encode_refused,
+    encode_welcome,
+    negotiate,
+)
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.control import DENIED
+from quorate.shards.engine.access.standing import BAD_TOKEN, Cause, Denial
+from quorate.shards.frontends.gate.connection_limits import UNREAD_BYTES_MAX, UNREAD_S
+from quorate.shards.frontends.gate.door import Door, Entrance, Visit
+from quorate.shards.frontends.gate.gate import ITSELF, Denied
+from quorate.shards.frontends.gate.on_behalf import introduced
+from quorate.shards.logs import log
+from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
+from quorate.shards.runtime.process.faults import Contained
+
+CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
+"""If a client leaves more answers than this unread, its connection is closed."""
+DISMISSED_AT_ONCE: Final = 100
+DISMISS_PAUSE_S: Final = 0.1
+DISMISS_S: Final = 15.0
+"""A node that stops closes 1,000 connections a second. After this time it closes all that are left, since the
+deployment files give it 25 or 30 seconds."""
+_SMALL_BYTES: Final = 4096
+"""Answers of this size pile up only as fast as requests come, and the node stops reading those."""
+_WHAT: Final = "a client's connection"
+_GOODBYE: Final = encode_control(FrameKind.GOODBYE, ["the node is stopping"])
+_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "protocol"}
+"""The protocol's code for each denial that is not ``DENIED``."""
+
+
+class Inbox(Protocol):
+    """The part of the engine that the server uses."""
+
+    @property
+    def shard_map(self) -> ShardMap | None:
+        """The shard map; None before the cluster has formed."""
+
+    def client_opened(self, connection: int, caller: Caller) -> None:
+        """A client's handshake is complete."""
+
+    def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
+        """A frame of a client arrived."""
+
+    def client_congested(self, connection: int, is_congested: bool) -> None:
+        """Too many answers wait for a client's connection, or no longer."""
+
+    def client_closed(self, connection: int) -> None:
+        """A client's connection is closed."""
+
+
+class _Client:
+    """A connection from its beginning to its end."""
+
+    __slots__ = ("connection", "is_congested", "is_paused", "link", "name", "protocol", "session", "visit")
+
+    def __init__(self, connection: int, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
+        self.connection: Final = connection
+        self.link: Final[ByteLink] = link
+        self.protocol: Final = Connection(Role.NODE)
+        self.visit: Final = visit
+        self.session = session
+        """Its end of the TLS connection; None without TLS, and once it is closed."""
+        self.name = ""
+        """What the client calls itself."""
+        self.is_congested = False
+        """Whether a task waits until it has read its answers. The engine holds its reads back meanwhile."""
+        self.is_paused = False
+        """Whether its requests stay in the socket until then."""
+
+
+@uninterrupted
+class ClientServer:
+    """All client connections of a node."""
+
+    def __init__(
+        self, engine: Inbox, door: Door, *, node: NodeId, boot_id: bytes, wake: Callable[[], None],
+        unread_s: float = UNREAD_S, transfer: Transfer = SYSTEM, poller: Poller | None = None,
+        capabilities: Capabilities = CAPABILITIES, refusal: Callable[[Hello], str] | None = None,
+        is_peer: Callable[[str], bool] = lambda host: False,
+    ) -> None:
+        """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
+        writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
+        protocol versions and features that the node offers. ``refusal`` says why a client is not served for
+        now, or is empty. ``is_peer`` says whether another node is connected from a host."""
+        self._engine: Final = engine
+        self.door: Final = door
+        self._node: Final = node
+        self._boot_id: Final = boot_id
+        self._wake: Final = wake
+        self._unread_s: Final = unread_s
+        self._transfer: Final = transfer
+        self._poller: Final = poller
+        self._capabilities: Final = capabilities
+        self._refusal: Final = refusal
+        self._is_peer: Final = is_peer
+        self._clients: Final[dict[int, _Client]] = {}
+        """Connections after their handshake, until the node ends them."""
+        self._open: Final[dict[int, _Client]] = {}
+        """All connections that are not closed."""
+        self._next = 0
+        self._last_welcome: tuple[Welcome | None, bytes] = None, b""
+        """The last greeting and its frame: most clients get the same."""
+        self.refused: Final = door.refused
+        self._nursery: trio.Nursery | None = None
+        self._accepting: Final = trio.CancelScope()
+
+    @property
+    def connections(self) -> int:
+        """Number of open connections, including those in their handshake."""
+        return self.door.connections
+
+    @property
+    def clients_max(self) -> int:
+        """How many connections there may be."""
+        return self.door.limits.all
+
+    def name_of(self, connection: int) -> str:
+        """What a client calls itself; empty if its connection is closed."""
+        client = self._clients.get(connection)
+        return "" if client is None else client.name
+
+    # --- For the engine's driver: never blocks ------------------------------------------------------
+
+    def send(self, connection: int, frames: Sequence[bytes]) -> None:
+        """Sends whole frames. Drops them if the connection is closed or REFUSED was sent: requests from
+        before the client's mistake may be answered after it."""
+        client = self._clients.get(connection)
+        if client is not None:
+            try:
+                sent = client.protocol.sending_all(frames)
+                if sent:
+                    client.link.send(sent)
+                    if len(sent) > _SMALL_BYTES and client.link.queued_bytes > CONGESTED_BYTES:
+                        self._await_reader(client)
+            except Exception as error:
+                self._fail(client, error)
+
+    def finish(self, connection: int) -> None:
+        """Closes a connection. Earlier frames are still delivered, unless the client does not read them."""
+        client = self._clients.pop(connection, None)
+        if client is not None:
+            with Contained(_WHAT, partial(self._close, client)):
+                if client.link.queued_bytes:
+                    client.link.close()
+                else:
+                    client.link.finish()
+
+    # --- Tasks --------------------------------------------------------------------------------------
+
+    async def run(
+        self, listeners: Sequence[trio.abc.Listener[Any]], *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be
+        none: :meth:`connect` works without them, once ``task_status`` is started."""
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            task_status.started()
+            try:
+                entrance = Entrance(self._accept, _refusal, self._transfer, self._poller)
+                with self._accepting:
+                    await self.door.run(listeners, entrance)
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+                for client in list(self._open.values()):
+                    self._close(client)
+
+    async def dismiss(self) -> None:
+        """Sends a fleet of clients to other nodes, a part at a time, before the node stops. Those that are
+        left are served meanwhile, and new connections are refused.
+
+        Thousands of clients that reconnect at once wait for one another, and their leases run out meanwhile.
+        """
+        waiting = list(self._open.values())
+        with trio.move_on_after(DISMISS_S):
+            while len(waiting) > DISMISSED_AT_ONCE:
+                self._accepting.cancel()
+                await trio.sleep(DISMISS_PAUSE_S)
+                for _ in range(DISMISSED_AT_ONCE):
+                    self._close(waiting.pop())
+
+    def connect(self, caller: Caller = ITSELF) -> ByteLink:
+        """Opens a connection inside this process, without a network, and returns the client's end. Raises
+        ConnectionRefusedError if the server is not running. ``caller``: for whom; may do everything by
+        default."""
+        if self._nursery is None:
+            raise ConnectionRefusedError("the node is not running")
+        near, far = memory_pair(far_bytes_max=CLIENT_QUEUE_BYTES_MAX)
+        self._start(far.close, far.run)
+        self._serve_inside(far, caller)
+        return near
+
+    def serve(self, connected: socket.socket) -> None:
+        """Serves the client at the other end of a socket, and closes the socket in the end. The socket may be
+        one of a pair, whose other end belongs to another thread. Raises ConnectionRefusedError if the server
+        is not running."""
+        if self._nursery is None:
+            connected.close()
+            raise ConnectionRefusedError("the node is not running")
+        stream = trio.SocketStream(trio.socket.from_stdlib_socket(connected))
+        limit_silence(stream)
+        self._serve_inside(self._link(stream, self._transfer), ITSELF)
+
+    def _link(self, stream: Any, transfer: Transfer) -> SocketLink:
+        link = SocketLink(
+            stream, transfer, queue_bytes_max=CLIENT_QUEUE_BYTES_MAX, poller=self._poller,
+            start=lambda run: self._start(link.close, run),
+        )
+        return link
+
+    def _accept(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
+        session = transfer.session if isinstance(transfer, TlsTransfer) else None
+        self._serve(self._link(stream, transfer), visit, session)
+
+    def _serve_inside(self, link: ByteLink, caller: Caller) -> None:
+        try:
+            visit = self.door.enter(caller, lambda denial: link.close())
+        except Denied as denied:
+            link.send(_refusal(denied.denial))
+            link.close()
+        else:
+            self._serve(link, visit, None)
+
+    # --- One connection ---------------------------------------------------------------------------------
+
+    def _serve(self, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
+        """Serves a client until the connection ends."""
+        client = self._open[self._next] = _Client(self._next, link, visit, session)
+        self._next += 1
+        visit.end = partial(self._deny, client)
+        if self._nursery is None:  # The node stops.
+            self._close(client)
+        else:
+            self._receive(client)
+
+    def _receive(self, client: _Client) -> None:
+        """Handles what arrives from now on."""
+        take, ended = partial(self._take, client), partial(self._ended, client)
+        if client.link.is_lost:
+            self._close(client)
+        elif not client.link.watch(take, ended):
+            self._start(partial(self._close, client), self._wait, client.link, take, ended)
+
+    async def _wait(
+        self, link: ByteLink, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    ) -> None:
+        """Does the same in a task, for links that cannot be watched."""
+        try:
+            await link.receive_into(take)
+        except LinkLost as lost:
+            ended(lost)
+
+    def _ended(self, client: _Client, error: BaseException | None) -> None:
+        """Nothing more is received for now. ``error``: None if :meth:`_take` wanted that; it has seen to the
+        rest."""
+        if isinstance(error, LinkLost):
+            self._close(client)
+        elif error is not None:
+            self._fail(client, error)
+
+    def _fail(self, client: _Client, error: BaseException) -> None:
+        """Closes a connection for which something unexpected has failed."""
+        with Contained(_WHAT, partial(self._close, client)):
+            raise error
+
+    def _close(self, client: _Client) -> None:
+        """Ends a connection. May be called again."""
+        connection, link = client.connection, client.link
+        if self._open.pop(connection, None) is None:
+            return
+        is_served = self._clients.pop(connection, None) is not None
+        if is_served and client.protocol.is_open and not link.is_lost:
+            link.send(client.protocol.sending(_GOODBYE))
+        self._engine.client_closed(connection)
+        self._wake()
+        link.close()
+        client.session = None
+        self.door.leave(client.visit)
+
+    def _take(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
+        """Handles received data, after ``greet`` has answered a greeting that waited for the gate. Returns
+        False if nothing more shall be received for now."""
+        link, protocol = client.link, client.protocol
+        try:
+            if greet is not None:
+                greet()
+            for kind, payload in protocol.receive(data):
+                if kind != FrameKind.HELLO:
+                    self._engine.client_frame(client.connection, kind, payload)
+                elif not self._identify(client, decode_hello(payload)):
+                    return False
+        except ProtocolError as error:
+            self._refuse_protocol(client, error)
+            return False
+        except Denied as denied:
+            self._deny(client, denied.denial)
+            return False
+        except _NotServing as refusal:
+            link.send(protocol.sending(encode_refused("unavailable", str(refusal))))
+            self._close(client)
+            return False
+        self._wake()
+        if link.queued_bytes > UNREAD_BYTES_MAX:
+            client.is_paused = True
+            self._await_reader(client)
+            return False
+        return True
+
+    def _deny(self, client: _Client, denial: Denial) -> None:
+        """Ends a connection that the gate refuses."""
+        if client.protocol.state is not State.CLOSED:
+            client.link.send(client.protocol.sending(_refusal(denial)))
+        self._close(client)
+
+    def _start(
+        self, end: Callable[[], object], work: Callable[..., Awaitable[None]], *arguments: object
+    ) -> None:
+        """Starts a task for one connection, which ``end`` closes if the task fails."""
+        if self._nursery is not None:  # Else the node stops.
+            self._nursery.start_soon(self._run, end, work, arguments)
+
+    async def _run(
+        self, end: Callable[[], object], work: Callable[..., Awaitable[None]], arguments: Sequence[object]
+    ) -> None:
+        with Contained(_WHAT, end):
+            await work(*arguments)
+
+    def _identify(self, client: _Client, hello: Hello) -> bool:
+        """Asks the gate about a greeting, and answers it. False: a task does so, once the gate can tell."""
+        visit, gate = client.visit, self.door.gate
+        # Without TLS the peer port trusts every host too, so a peer's host is all the proof that there is.
+        is_from_node = bool(hello.caller_address) and gate.credentials is None and self._is_peer(
+            visit.shown.address
+        )
+        visit.shown, token = introduced(visit.shown, hello, is_from_node)
+        found = gate.look(visit.shown, token)
+        if found is None:
+            self.door.weigh(visit, client.protocol.buffered_bytes)
+            self._start(partial(self._close, client), self._check, client, hello, token)
+            return False
+        self._greet(client, hello, token, found)
+        return True
+
+    async def _check(self, client: _Client, hello: Hello, token: str) -> None:
+        """Waits for the gate, and goes on with the connection."""
+        found = await self.door.decide(client.visit, client.visit.shown, token)
+        if found is not None and self._take(client, b"", partial(self._greet, client, hello, token, found)):
+            self._receive(client)
+
+    def _await_reader(self, client: _Client) -> None:
+        if not client.is_congested:
+            client.is_congested = True
+            self._engine.client_congested(client.connection, True)
+            self._start(partial(self._close, client), self._drain, client)
+
+    async def _drain(self, client: _Client) -> None:
+        """Waits until a client has read its answers, and goes on with the connection. Closes it if the client
+        reads none."""
+        link = client.link
+        while unread := link.queued_bytes:
+            with trio.move_on_after(self._unread_s):
+                await link.drained()
+            if link.queued_bytes >= unread:
+                text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
+                log.warning("client connection closed", reason=text)
+                self._close(client)
+                return
+        was_paused, client.is_paused, client.is_congested = client.is_paused, False, False
+        self._engine.client_congested(client.connection, False)
+        self._wake()
+        if was_paused and client.connection in self._open:
+            self._receive(client)
+
+    def _refuse_protocol(self, client: _Client, error: ProtocolError) -> None:
+        self.refused.note_failed(client.visit.shown.address, str(error), client.visit.shown.user)
+        code = "version" if isinstance(error, NoCommonVersion) else "protocol"
+        client.link.send(encode_refused(code, str(error)))
+        self._close(client)
+
+    def _greet(self, client: _Client, hello: Hello, token: str, found: Caller | Denial) -> None:
+        """Answers a greeting with what the gate has found."""
+        visit, shard_map = client.visit, self._engine.shard_map
+        if shard_map is None:  # Nor does the node know any tokens.
+            raise _NotServing("the cluster has not formed yet")
+        if isinstance(found, Denial):
+            raise self.door.refuse(visit, found, token)
+        if token and not found.token:
+            log.warning(
+                "client served although access control would refuse it", host=found.address,
+                reason=BAD_TOKEN.text,
+            )
+        self.door.admit(visit, found, visit.end)
+        if self._refusal is not None and (reason := self._refusal(hello)):
+            raise _NotServing(reason)
+        self._welcome(client, hello, shard_map)
+        self._engine.client_opened(client.connection, found)
+        if client.session is not None:
+            client.session.trust()
+
+    def _welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
+        protocol = client.protocol
+        protocol.negotiated = negotiate(hello.capabilities, self._capabilities)
+        welcome = Welcome(
+            protocol.negotiated.version, shard_map.cluster_id, self._node, self._boot_id, shard_map.version,
+            self._capabilities if hello.has_range else None,
+        )
+        if self._last_welcome[0] != welcome:
+            self._last_welcome = welcome, encode_welcome(welcome)
+        client.link.send(protocol.sending(self._last_welcome[1]))
+        client.name = hello.name
+        self._clients[client.connection] = client
+
+
+def _refusal(denial: Denial) -> bytes:
+    """The frame for a client that the gate refuses."""
+    if denial.cause == Cause.CERTIFICATE and denial.text != REVOKED:  # No other token would help.
+        return encode_refused("protocol", denial.text)
+    return encode_refused(_CODES.get(denial.cause, DENIED), denial.text)
+
+
+class _NotServing(Exception):
+    """The node cannot serve clients yet."""

@@ -1,0 +1,307 @@
+"""A standby's ports for clients. It passes their connections on to the active process, byte for byte.
+
+Only the active process can read who calls, so its gate applies the limits. A label before the first byte
+tells it the caller's address.
+
+A connection is accepted only once the active process has answered. Until then it waits in the listener's
+queue, and the node gets that listener if this process takes over. So programs that start during a takeover
+wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
+minutes before they try it again.
+
+A report in the database is not enough to pass connections on. Its process may be long dead, and its address
+in other use. Or the database is a copy, and the process serves the original. So a standby first waits until
+that process reports a record which is new to the standby.
+"""
+
+from __future__ import annotations
+
+import math
+import resource
+import secrets
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.types.machine.machine_loading import known_versions
+from quorate.router.addresses import counted_host
+from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
+from quorate.shards.frontends.gate.connection_limits import ConnectionLimit
+from quorate.shards.frontends.gate.relayed import label_of
+from quorate.shards.logs import log
+from quorate.shards.runtime.peers.mux import is_wildcard
+from quorate.shards.runtime.process.certificate import hosts_of, is_named
+from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.storage.database.journal import Report
+from quorate.shards.storage.database.ports import Ports, etcd_service
+from quorate.shards.storage.database.reports import active_report
+from quorate.shards.storage.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+
+LOOK_S: Final = 0.05
+"""How often a standby checks which process is active, and tries again to reach it."""
+DIAL_S: Final = 1.0
+SLOW_S: Final = 1.0
+"""A client that takes this long to read a chunk may lose its place at a full standby."""
+_CHUNK_BYTES: Final = 256 << 10
+_Listeners = Sequence[trio.abc.Listener[Any]]
+
+
+def _services(config: NodeConfig) -> dict[str, Address]:
+    """Where a process listens, by the name of what it serves there."""
+    found = {etcd_service(namespace): address for address, namespace in config.etcd}
+    found.update((name, one) for name, one in (("grpc", config.grpc), ("clients", config.listen)) if one)
+    return found
+
+
+def describe_ports(config: NodeConfig) -> str:
+    """What standbys need to pass connections on to this process, as JSON. Raises :class:`StartError`."""
+    ports = {}
+    for name, (host, port) in _services(config).items():
+        ports[name] = address_text((config.advertise[0] if is_wildcard(host) else host, port))
+    ports["clients"] = address_text(config.advertise)
+    for address, namespace in config.etcd_settings.advertise:
+        ports[etcd_service(namespace, is_advertised=True)] = address_text(address)
+    try:
+        hosts = None if config.tls is None else hosts_of(config.tls)
+    except ValueError as error:
+        raise StartError(str(error)) from error
+    flags = {"--allow-plaintext": config.allows_plaintext, "--allow-token-only": config.accepts_tokens}
+    allows = tuple(flag for flag, is_given in flags.items() if is_given and hosts is not None)
+    machines = tuple(f"{name} {one}" for name, versions in known_versions().items() for one in versions)
+    return Ports(ports, hosts, secrets.token_bytes(16), allows=allows, machines=machines).encode()
+
+
+class Places:
+    """The connections that a standby passes on, each known by the scope that ends it.
+
+    A standby learns that the active process has closed a connection only when the client has read all that
+    came before. So if it needs room, it closes the connection that has waited longest for its client to read.
+    """
+
+    def __init__(self, most: int) -> None:
+        self._most: Final = most
+        self._hosts: Final = ConnectionLimit(most - most // 10)
+        """The active process allows an address more connections than a standby has."""
+        self._taken: Final[dict[trio.CancelScope, str]] = {}
+        """With the client's host."""
+        self._unread: Final[dict[trio.CancelScope, float]] = {}
+        """Those that wait for their clients to read, and since when; the longest first."""
+
+    def has_room(self) -> bool:
+        """Whether there is a place for another connection. May end one for that."""
+        return len(self._taken) < self._most or self._make_room()
+
+    def take(self, scope: trio.CancelScope, host: str) -> bool:
+        """Counts a connection. False if its host has too many."""
+        while not self._hosts.take(host):
+            if not self._make_room(host):
+                return False
+        self._taken[scope] = host
+        return True
+
+    def release(self, scope: trio.CancelScope) -> None:
+        """The connection has ended. May be called again."""
+        self._unread.pop(scope, None)
+        if scope in self._taken:
+            self._hosts.release(self._taken.pop(scope))
+
+    async def send(self, scope: trio.CancelScope, client: trio.abc.SendStream, data: bytes) -> None:
+        """Sends data to the client of a connection."""
+        if scope in self._taken:
+            self._unread[scope] = trio.current_time()
+        await client.send_all(data)
+        self._unread.pop(scope, None)
+
+    def _make_room(self, host: str = "") -> bool:
+        slowest = next((scope for scope in self._unread if host in ("", self._taken[scope])), None)
+        if slowest is None or trio.current_time() < self._unread[slowest] + SLOW_S:
+            return False
+        slowest.cancel()
+        self.release(slowest)
+        return True
+
+
+class StandbyPorts(SystemNetwork):
+    """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
+
+    __slots__ = ("_config", "_first_seqs", "_listeners", "_own", "_places", "_roles", "_warned")
+
+    def __init__(self, config: NodeConfig, roles: Roles) -> None:
+        self._config: Final = config
+        self._roles: Final = roles
+        self._own: Final = Ports.decode(roles.settings.ports).addresses
+        self._listeners: Final[dict[Address, _Listeners]] = {}
+        files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        # Each connection takes two descriptors, and the cache needs some.
+        self._places: Final = Places(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
+        self._warned: Final[dict[str, str]] = {}
+        self._first_seqs: Final[dict[bytes, int]] = {}
+        """By cluster: the journal's newest record when this standby first looked."""
+
+    async def listen(self, host: str, port: int) -> _Listeners:
+        return self._listeners.pop((host, port), None) or await super().listen(host, port)
+
+    async def aclose(self) -> None:
+        """Closes the listeners that the node has not taken."""
+        for address in list(self._listeners):
+            await self._close(address)
+
+    async def run(self) -> None:
+        """Serves the ports until cancelled, and leaves them open."""
+        async with trio.open_nursery() as nursery:
+            for name, address in _services(self._config).items():
+                nursery.start_soon(self._serve, name, address)
+
+    def _target(self, name: str) -> str | None:
+        """The active process's address for a service. If it is empty, connections wait for a takeover.
+        None if the port is to refuse them, so that clients go on to another address."""
+        roles, active = self._roles, active_report(self._roles.look)
+        is_proven = self._writes_here(active)
+        if roles.problem or roles.role not in (STANDBY, ACTIVE):
+            return None
+        if active is None or roles.role == ACTIVE:
+            return ""
+        told = Ports.decode(active.ports)
+        address, hosts = told.addresses.get(name), told.hosts
+        own_host = self._config.advertise[0]
+        if address == self._own[name]:
+            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:  # It is a former start.
+                return "" if active.silent_ms > 2 * LOOK_MS else None
+            reason = f"it has the same address, {address}; give each process its own --advertise"
+        elif address is None or text_address(address) is None:
+            reason = "it names no such port"
+        elif (hosts is None) != (self._config.tls is None):
+            reason = "only one of the two uses TLS"
+        elif more := set(told.allows) - set(Ports.decode(roles.settings.ports).allows):
+            reason = f"it has {' and '.join(sorted(more))}, and so would let in clients that this one refuses"
+        elif hosts is not None and not is_named(own_host, hosts):
+            reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
+        else:
+            return address if is_proven else ""
+        self._warn(name, f"{active.name} is active, but {reason}")
+        return None
+
+    def _writes_here(self, active: Report | None) -> bool:
+        """Whether that process has written to this database since the standby's start."""
+        look = self._roles.look
+        if look is None:
+            return False
+        head = look.head
+        # A failover may lose the newest records.
+        first = self._first_seqs[head.cluster] = min(self._first_seqs.get(head.cluster, head.seq), head.seq)
+        return active is not None and active.cluster == head.cluster and active.seen > first
+
+    async def _serve(self, name: str, address: Address) -> None:
+        """Passed connections outlast an outage of the database, but not a takeover: a frozen process would
+        keep them."""
+        while True:
+            active = self._active_id()
+            async with trio.open_nursery() as passed:
+                while self._active_id() == active:
+                    await self._listen(name, address, active, passed.start_soon)
+                passed.cancel_scope.cancel()
+
+    def _active_id(self) -> bytes:
+        active = active_report(self._roles.look)
+        return b"" if active is None else active.id
+
+    async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
+        """Opens or closes a port, and serves it until something changes."""
+        target = self._target(name)
+        if target is None:
+            await self._close(address)
+        elif address not in self._listeners:
+            try:
+                self._listeners[address] = await SYSTEM.listen(*address)
+            except OSError as error:
+                self._warn(name, f"cannot listen at {address_text(address)}: {plain_reason(error)}")
+                await trio.sleep(DIAL_S)
+                return
+        async with trio.open_nursery() as nursery:
+            if target and (onward := text_address(target)):
+                for listener in self._listeners[address]:
+                    nursery.start_soon(self._accept, name, listener, onward, start)
+            # It polls, since the thread of the roles changes both and sets no event.
+            while (self._target(name), self._active_id()) == (target, active):  # noqa: ASYNC110
+                await trio.sleep(LOOK_S)
+            nursery.cancel_scope.cancel()
+
+    async def _accept(
+        self, name: str, listener: Any, target: Address, start: Callable[..., None]
+    ) -> None:
+        active = active_report(self._roles.look)
+        key = b"" if active is None else Ports.decode(active.ports).relay_key
+        patience_s, due_s = self._roles.settings.takeover_ms / 1000 + 2 * DIAL_S, math.inf
+        while True:
+            await trio.lowlevel.wait_readable(listener.socket)
+            try:
+                if not self._places.has_room():
+                    raise OSError("this standby has too many connections")
+                onward = await open_stream(*target, DIAL_S)
+            except OSError as error:
+                due_s = min(due_s, trio.current_time() + patience_s)
+                if trio.current_time() < due_s:
+                    await trio.sleep(LOOK_S)
+                    continue
+                self._warn(name, f"{address_text(target)}: {plain_reason(error)}")  # No takeover has come.
+                while (client := await _waiting(listener)) is not None:
+                    client.socket.close()
+                continue
+            due_s, client = math.inf, None
+            try:
+                client = await _waiting(listener)
+            finally:
+                if client is None:
+                    onward.socket.close()
+            if client is not None:
+                start(self._pass_on, client, onward, key)
+
+    async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream, key: bytes) -> None:
+        host, places, scope = host_of(client), self._places, trio.CancelScope()
+        try:
+            with client.socket, onward.socket, scope, suppress(trio.BrokenResourceError):
+                if not places.take(scope, counted_host(host)):
+                    self._warn("any", f"{host} has too many connections")
+                    return
+                limit_silence(client)
+                if key:
+                    await onward.send_all(label_of(host, key))
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_copy, client, onward, onward.send_all)
+                    await _copy(onward, client, partial(places.send, scope, client))
+                    nursery.cancel_scope.cancel()
+        finally:
+            places.release(scope)
+
+    async def _close(self, address: Address) -> None:
+        for listener in self._listeners.pop(address, ()):
+            await trio.aclose_forcefully(listener)
+
+    def _warn(self, name: str, reason: str) -> None:
+        if self._warned.get(name) != reason:
+            self._warned[name] = reason
+            log.warning("this standby cannot pass connections on", port=name, reason=reason)
+
+
+async def _waiting(listener: trio.SocketListener) -> trio.SocketStream | None:
+    """The next connection in a listener's queue; None if there is none, or no descriptor for it."""
+    with trio.move_on_after(LOOK_S):
+        try:
+            return await listener.accept()
+        except OSError:
+            await trio.sleep_forever()
+    return None
+
+
+async def _copy(
+    source: trio.SocketStream, sink: trio.SocketStream, send: Callable[[bytes], Awaitable[None]]
+) -> None:
+    """Copies bytes until an end has gone, which the other end then learns."""
+    with suppress(trio.BrokenResourceError):
+        while data := await source.receive_some(_CHUNK_BYTES):
+            await send(data)
+    with suppress(trio.BrokenResourceError):
+        await sink.send_eof()

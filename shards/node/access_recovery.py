@@ -1,0 +1,91 @@
+"""Lets administrators back in who are locked out.
+
+``quorate access recover`` leaves a file in a node's data directory. Whoever can write there has all of its
+data anyway. The node asks group 0 to log a user with the token in the file, and removes the file.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.shards.engine.access.audit import Outcome
+from quorate.shards.frontends.gate.gate import ITSELF, Gate
+from quorate.shards.logs import log
+from quorate.shards.replica.system.access import ADMIN_ROLE, Token
+from quorate.shards.replica.system.records import token_record, user_record
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
+
+FILE: Final = "new-administrator"
+USER: Final = "recovery"
+"""The token's user. If a user of that name is no administrator, the token gets a new user instead."""
+LOOK_S: Final = 1.0
+
+
+def leave_token(directory: Path, token: Token) -> None:
+    """Leaves a token for the node with this data directory, readable for the node's user only. Raises
+    OSError."""
+    owner = directory.stat()
+    part = directory / f"{FILE}.part"
+    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        if os.geteuid() == 0:
+            os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+        file.write(pack(list(token)))
+    part.replace(directory / FILE)
+
+
+def is_taken(directory: Path) -> bool:
+    """Waits until the node has passed the token on to the cluster. False if it has not done so in time."""
+    due_s = time.monotonic() + 2.5 * LOOK_S
+    while (is_left := (directory / FILE).exists()) and time.monotonic() < due_s:
+        time.sleep(LOOK_S / 20)  # Another process removes the file.
+    return not is_left
+
+
+async def take_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
+    """Asks the cluster to accept the tokens that are left in the node's data directory, until cancelled."""
+    file = directory / FILE
+    while True:
+        token = _read(file)
+        if token is not None and await _accepted(cluster, token, gate):
+            file.unlink(missing_ok=True)
+        await trio.sleep(LOOK_S)
+
+
+def _read(file: Path) -> Token | None:
+    try:
+        data = file.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        log.error(f"cannot read {file}: {error.strerror}")
+        return None
+    try:
+        return Token(*unpack(data))
+    except (ValueError, TypeError):
+        log.error(f"{file} is damaged; run `quorate access recover` again")
+        file.unlink(missing_ok=True)
+        return None
+
+
+async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
+    """Whether nothing is left to do for the token. Without a leader, the node tries again."""
+    access = gate.access()
+    if USER in access.users and not access.is_administrator(USER):  # Its tokens must not gain rights.
+        token = token._replace(user=f"{USER}-{token.id}")
+    for record in (user_record(token.user, [ADMIN_ROLE]), token_record(token)):
+        code = await cluster.log(record)
+        if code == Code.CONDITION:
+            log.error("the cluster has no users yet: run `quorate cluster upgrade`")
+            return True
+        if code != Code.OK:
+            return False
+    log.warning("a token from this machine makes its owner an administrator", user=token.user, token=token.id)
+    gate.audit.note(ITSELF, "access-recover", f"token {token.id} of {token.user}", Outcome.DONE)
+    return True

@@ -1,0 +1,60 @@
+"""Runs a node inside a program without an event loop. Node and client share a thread."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Self
+from weakref import ref
+
+from quorate.router.blocking.client import end_with
+from quorate.router.blocking.connection import Sessions
+from quorate.router.blocking.handles_generated import Client
+from quorate.router.client import client as async_client
+from quorate.shards.node.embedded import embedding
+
+
+def embedded(
+    directory: str | os.PathLike[str], *, groups: int = embedding.GROUPS, session_timeout: float = 10.0,
+    namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
+) -> Client:
+    """Runs a single node inside this process, without a network, and returns its client::
+
+        with quorate.blocking.embedded("data") as client:
+            client.counter("visits").increment()
+
+    The arguments are those of ``quorate.embedded``. The node starts with the block, or without one with
+    the client's first call. It stops when the client is closed: at the end of the block, by
+    :meth:`Client.close`, or when the program exits.
+
+    Starting the node raises ``DirectoryInUse`` if the directory is already open, in this process or in
+    another one, or another ``StartError`` if it cannot be used. If the store fails later, all calls raise
+    ``NodeFailed``, and so does leaving the block.
+    """
+    def attach() -> AbstractAsyncContextManager[async_client.Client]:
+        block: Any = embedding.embedded(
+            directory, groups=groups, session_timeout=session_timeout, namespace=namespace, name=name,
+            machines=machines, tracing=tracing,
+        )
+        block.failed = fail
+        return block  # type: ignore[no-any-return]
+
+    def fail(error: Exception) -> None:
+        client = made()
+        if client is not None:
+            end_with(client, error)
+
+    attach()  # Raises ValueError now, not at the first call.
+    client = _EmbeddedClient(Sessions(attach, namespace))
+    made = ref(client)
+    return client
+
+
+class _EmbeddedClient(Client):
+    """The client of an embedded node."""
+
+    def __enter__(self) -> Self:
+        """Starts the node, and returns itself."""
+        self.reach()
+        return super().__enter__()

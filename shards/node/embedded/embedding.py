@@ -1,0 +1,281 @@
+"""Runs a node inside the user's process, for an ``async with`` block, with clients that need no network.
+
+Under trio the node runs on the caller's event loop, and a link in memory connects each client. Under asyncio
+it runs in a thread of its own: see ``asyncio_node.py``.
+
+If the block is cancelled, the node still runs until the block has ended, so that its clients can release
+their locks. If the node fails, the block is cancelled and the node's error raised.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+import trio
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.handles.blocks import for_any_task
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS
+from quorate.router.client.client import Client, attach, tracer_of
+from quorate.router.client.trio_driver import dial_tcp
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.link import ByteLink
+from quorate.router.session.settings import SessionSettings
+from quorate.router.tls.certificates import Credentials
+from quorate.shards.node.node import RunningNode, run_node
+from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartError, credentials_of
+
+Failed = Callable[[StartError | NodeFailed], object]
+"""Called with the error of a node that cannot start, or that had to stop."""
+GROUPS: Final = 4
+"""Default number of data groups. An embedded node uses one processor at most."""
+GROUPS_MAX: Final = SLOTS
+_NAME: Final = "(embedded)"
+"""No node of a cluster can have this name, so neither kind of node can open a directory of the other."""
+_NOWHERE: Final = ("embedded", 0)
+
+
+def embedded(
+    directory: str | os.PathLike[str], *, groups: int = GROUPS, session_timeout: float = 10.0,
+    namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
+) -> AbstractAsyncContextManager[Client]:
+    """Runs a single node inside this process, without a network, and returns its client, under trio or
+    asyncio::
+
+        async with quorate.embedded("data") as client:
+            await client.counter("visits").increment()
+
+    ``directory`` keeps the data. It is created if needed, and one block at a time can use it. ``groups``, 1
+    to 16384, only has an effect when the directory is new. ``machines`` are modules with your own state
+    machines, such as ``shop.auctions``. The other arguments are those of :func:`~quorate.connect`; with
+    ``tracing``, the node makes spans, too. When a call returns, its effect is synced to disk.
+
+    Entering the block opens the store and waits until the node serves. It raises :class:`DirectoryInUse` if
+    the directory is already open, in this process or in another one. It raises another :class:`StartError` if
+    the directory is damaged, belongs to a node of a cluster or cannot be used, or if this process was forked
+    while its parent had a store open. Invalid arguments raise ValueError at once.
+
+    If the store fails later, the block is cancelled and :class:`NodeFailed` raised.
+
+    Under trio the node runs on the caller's event loop, which opening the store blocks. Under asyncio it runs
+    in a thread of its own. Programs without an event loop use ``quorate.blocking.embedded``.
+    """
+    if type(groups) is not int or not 1 <= groups <= GROUPS_MAX:
+        raise ValueError(f"an embedded node has 1 to {GROUPS_MAX} groups, not {groups!r}")
+    check_namespace(namespace)
+    SessionSettings(timeout_ms=round(session_timeout * 1000))
+    config = NodeConfig(
+        name=_NAME, data=Path(directory).absolute(), listen=None, peer=None, advertise=_NOWHERE,
+        cluster={_NAME: _NOWHERE}, groups=groups, replicas=1, owns_process=False,
+        machines=tuple(machines), tracing=tracing is not None,
+    )
+    if tracing is not None:
+        tracer_of(tracing)
+    return EmbeddedBlock(config, session_timeout, namespace, name, tracing)
+
+
+@uninterrupted
+class EmbeddedBlock(AbstractAsyncContextManager[Client]):
+    """The block of an embedded node and its client."""
+
+    def __init__(
+        self, config: NodeConfig, session_timeout: float, namespace: str, name: str | None,
+        tracing: float | None,
+    ) -> None:
+        self._config: Final = config
+        self._session_timeout: Final = session_timeout
+        self._namespace: Final = namespace
+        self._name: Final = name
+        self._tracing: Final = tracing
+        self._block: AbstractAsyncContextManager[Client] | None = None
+        self.failed: Failed | None = None
+        """Under trio: called with the node's error before the block is cancelled."""
+
+    async def __aenter__(self) -> Client:
+        if self._block is not None:
+            raise RuntimeError("this block was entered before; call quorate.embedded again")
+        self._block = for_any_task(_NodeAndClient(self._config, self.failed, self._client_of))
+        return await self._block.__aenter__()
+
+    def _client_of(self, node: LocalNode) -> AbstractAsyncContextManager[Client]:
+        return local_client(
+            node, session_timeout=self._session_timeout, namespace=self._namespace, name=self._name,
+            tracing=self._tracing,
+        )
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        if self._block is None:
+            raise RuntimeError("this block was not entered")
+        return await self._block.__aexit__(kind, error, trace)
+
+    if not TYPE_CHECKING:  # Type checkers find this mistake themselves.
+
+        def __enter__(self) -> Any:
+            raise TypeError(
+                "a plain `with` cannot wait: write `async with quorate.embedded(...) as client:`, or use"
+                " quorate.blocking.embedded"
+            )
+
+        def __exit__(self, *_: object) -> None:
+            """Python asks for it before it calls ``__enter__``."""
+
+
+@uninterrupted
+class _NodeAndClient(AbstractAsyncContextManager[Client]):
+    """Starts a node and then its client, and ends them in the other order."""
+
+    def __init__(
+        self, config: NodeConfig, failed: Failed | None,
+        client_of: Callable[[LocalNode], AbstractAsyncContextManager[Client]],
+    ) -> None:
+        self._config: Final = config
+        self._failed: Final = failed
+        self._client_of: Final = client_of
+        self._entered = AsyncExitStack()
+
+    async def __aenter__(self) -> Client:
+        async with AsyncExitStack() as stack:
+            node = await stack.enter_async_context(local_node(self._config, self._failed))
+            await node.wait_ready()
+            client = await stack.enter_async_context(self._client_of(node))
+            self._entered = stack.pop_all()
+        return client
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        return await self._entered.__aexit__(kind, error, trace)
+
+
+class LocalNode(Protocol):
+    """A node in this process, for the event loop that runs its block."""
+
+    @property
+    def address(self) -> str:
+        """The node's ``host:port`` for clients, as in the shard map."""
+
+    async def wait_ready(self) -> None:
+        """Waits until the node serves clients."""
+
+    async def dial(self, address: str) -> Any:
+        """Connects a client of the event loop to a node: to this one without a network."""
+
+
+def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyncContextManager[LocalNode]:
+    """Runs a node for a block: under trio on the caller's event loop, under asyncio in a thread of its own.
+    Raises the errors of :func:`~quorate.shards.node.node.run_node`. If the node fails, the block is cancelled
+    first."""
+    if trio.lowlevel.in_trio_task():
+        return _running_here(config, failed)
+    from quorate.shards.node.embedded.asyncio_node import (
+        AsyncioNode,  # Programs on trio need not load asyncio.
+    )
+
+    return AsyncioNode(config)
+
+
+def local_client(
+    node: LocalNode, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
+    tracing: float | None = None,
+) -> AbstractAsyncContextManager[Client]:
+    """A client that is connected to ``node`` without a network, and to other nodes by TCP."""
+    return attach(
+        [node.address], node.dial, session_timeout=session_timeout, namespace=namespace, name=name,
+        tracing=tracing, is_in_node=True,
+    )
+
+
+class _TrioNode:
+    """A node on the caller's event loop."""
+
+    def __init__(self, node: RunningNode, credentials: Credentials | None) -> None:
+        self._node: Final = node
+        self._credentials: Final = credentials
+
+    @property
+    def address(self) -> str:
+        return self._node.address
+
+    async def wait_ready(self) -> None:
+        await self._node.ready.wait()
+
+    async def dial(self, address: str) -> ByteLink:
+        if address != self.address:
+            return await dial_tcp(address, self._credentials)
+        await trio.lowlevel.checkpoint()
+        return self._node.connect()
+
+
+@asynccontextmanager
+@trio.lowlevel.enable_ki_protection
+async def _running_here(config: NodeConfig, failed: Failed | None) -> AsyncGenerator[LocalNode, None]:
+    raised: BaseException | None = None
+    credentials = credentials_of(config)
+    task = _NodeTask(config, failed)
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(task.run, nursery.cancel_scope)
+            try:
+                yield _TrioNode(await task.wait_started(), credentials)
+            except BaseException as error:
+                raised = error
+                raise
+            finally:
+                task.stop()
+    except BaseExceptionGroup as group:
+        # Unwrap the nursery's exception group, so that callers see the block's own error.
+        if raised is None or group.exceptions != (raised,):
+            raise
+    if task.failure is not None:
+        raise task.failure from None if isinstance(raised, trio.Cancelled) else raised
+    if raised is not None:
+        raise raised
+
+
+class _NodeTask:
+    """The task that runs the node of a block."""
+
+    def __init__(self, config: NodeConfig, failed: Failed | None) -> None:
+        self._config: Final = config
+        self._failed: Final = failed
+        self._scope: Final = trio.CancelScope(shield=True)
+        self._node: RunningNode | None = None
+        self._started: Final = trio.Event()
+        self.failure: StartError | NodeFailed | None = None
+        """Why the node could not start, or had to stop."""
+
+    @trio.lowlevel.enable_ki_protection
+    async def run(self, block: trio.CancelScope) -> None:
+        """Runs the node until :meth:`stop`. If the node fails, cancels the block."""
+        with self._scope:
+            try:
+                await run_node(self._config, task_status=self)
+            except (StartError, NodeFailed) as error:
+                self.failure = error
+                if self._failed is not None:
+                    self._failed(error)
+                block.cancel()
+
+    def started(self, value: Any = None) -> None:
+        """Called by :func:`run_node`, as for a :class:`trio.TaskStatus`."""
+        self._node = value
+        self._started.set()
+
+    async def wait_started(self) -> RunningNode:
+        """Waits until the node runs."""
+        await self._started.wait()
+        if self._node is None:
+            raise InvariantViolation("the node has started, but is missing")
+        return self._node
+
+    def stop(self) -> None:
+        """Stops the node."""
+        self._scope.cancel()

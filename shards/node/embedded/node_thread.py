@@ -1,0 +1,154 @@
+"""Runs a node in a thread of its own, on an event loop of its own.
+
+Programs on asyncio and programs of plain threads have their embedded nodes here. A busy program then does not
+delay the node's heartbeats, and the node does not delay the program. Clients connect over socket pairs.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import socket
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from types import SimpleNamespace
+from typing import Any, Final
+from weakref import WeakSet
+
+import trio
+
+from quorate.primitives.errors import Unavailable
+from quorate.shards.node.node import RunningNode, run_node
+from quorate.shards.runtime.process.config import NodeConfig
+
+
+class NodeThread:
+    """One run of a node. Any thread may call its methods and wait for its futures."""
+
+    def __init__(self, config: NodeConfig) -> None:
+        self._config: Final = config
+        self._thread: Final = threading.Thread(target=self._run, name="quorate node", daemon=True)
+        self._scope: Final = trio.CancelScope()
+        self._token: trio.lowlevel.TrioToken | None = None
+        self._node: RunningNode | None = None
+        self._is_stopping = False
+        self.started: Final[Future[str]] = _uncancellable()
+        """The node's ``host:port`` for clients, once the store is open and the node listens. Otherwise the
+        error that :attr:`ended` has."""
+        self.ready: Final[Future[None]] = _uncancellable()
+        """Done once every group here has a leader and the node serves clients. Fails if the node ends before.
+        """
+        self.ended: Final[Future[None]] = _uncancellable()
+        """Done once the node has ended and its store is closed. Has the error if the node could not start or
+        had to stop; see :func:`~quorate.shards.node.node.run_node`."""
+
+    @property
+    def is_here(self) -> bool:
+        """Whether the thread runs in this process. It does not exist in a forked child."""
+        return self._thread.is_alive()
+
+    def start(self) -> None:
+        """Starts the thread, and returns at once."""
+        self._thread.start()
+        _running.add(self)
+
+    def connect(self) -> socket.socket:
+        """Connects to the node, and returns the client's end of the connection. Raises ConnectionRefusedError
+        if the node does not run."""
+        near, far = socket.socketpair()
+        try:
+            self._call(self._serve, far)
+        except ConnectionRefusedError:
+            near.close()
+            far.close()
+            raise
+        return near
+
+    def stop(self) -> None:
+        """Stops the node, and returns at once. The node first hands over its leaderships, if another node can
+        lead. Has no effect if the node has ended."""
+        self._is_stopping = True
+        with suppress(ConnectionRefusedError):
+            self._call(self._scope.cancel)
+
+    def join(self) -> None:
+        """Waits for the end of the thread. Blocks."""
+        self._thread.join()
+
+    def _call(self, call: Callable[..., object], *arguments: Any) -> None:
+        """Runs ``call`` on the node's event loop, soon."""
+        token = self._token
+        if token is not None and self.is_here:  # In a forked child this would wake the parent's event loop.
+            with suppress(trio.RunFinishedError):
+                token.run_sync_soon(call, *arguments)
+                return
+        raise ConnectionRefusedError("the node is not running")
+
+    # --- In the thread --------------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        error: BaseException | None = None
+        try:
+            trio.run(self._main)
+        except BaseException as raised:  # Raised again by every caller who waits for a future.
+            error = raised
+        early = error or Unavailable("the node was stopped before it served")
+        for future in (self.started, self.ready):
+            if not future.done():
+                future.set_exception(early)
+        if error is None:
+            self.ended.set_result(None)
+        else:
+            self.ended.set_exception(error)
+
+    async def _main(self) -> None:
+        self._token = trio.lowlevel.current_trio_token()
+        if self._is_stopping:  # Set before :meth:`stop` looks for the token, so one of both notices.
+            return
+        status: Any = SimpleNamespace(started=self._begin)  # Used as a trio.TaskStatus.
+        with self._scope:
+            await run_node(self._config, task_status=status)
+
+    def _begin(self, node: RunningNode) -> None:
+        self._node = node
+        self.started.set_result(node.address)
+        trio.lowlevel.spawn_system_task(self._wait_ready, node)
+
+    async def _wait_ready(self, node: RunningNode) -> None:
+        await node.ready.wait()
+        self.ready.set_result(None)
+
+    def _serve(self, connected: socket.socket) -> None:
+        if self._node is None:
+            connected.close()
+            return
+        # A node that is stopping closes the socket, which tells the client.
+        with suppress(ConnectionRefusedError):
+            self._node.serve(connected)
+
+
+def _uncancellable() -> Future[Any]:
+    """A future that none of its waiters can cancel."""
+    future: Future[Any] = Future()
+    future.set_running_or_notify_cancel()
+    return future
+
+
+_running: Final[WeakSet[NodeThread]] = WeakSet()
+"""The nodes whose threads have started. A thread that runs keeps its node."""
+
+
+@atexit.register
+def _stop_all() -> None:
+    """Stops the nodes of programs that end without leaving their blocks. Python would otherwise freeze the
+    threads while they use the store."""
+    nodes = tuple(_running)
+    for node in nodes:
+        node.stop()
+    for node in nodes:
+        node.join()
+
+
+os.register_at_fork(after_in_child=_running.clear)  # A forked child has none of the threads.

@@ -1,0 +1,162 @@
+"""What a node does beside serving: it watches its disk and its certificates, and counts for quotas."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from quorate.router.links.link import ByteLink
+from quorate.router.tls.certificates import CertificateError, Credentials
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.monitoring.measured import CertificateNews
+from quorate.shards.logs import log
+from quorate.shards.node.driver import Waker
+from quorate.shards.node.self_description import SelfDescription
+from quorate.shards.replica.interfaces.store import Store
+from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.replica.system.quotas import quotas
+from quorate.shards.runtime.peers.mux import Mux
+from quorate.shards.runtime.process.audit_file import AuditFile
+from quorate.shards.runtime.process.certificate import CannotReplace, naming_warning
+from quorate.shards.runtime.process.certificate_expiry import certificate_ends, end_warnings, first_ends
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
+from quorate.shards.storage.store.space import DiskSpace
+
+if TYPE_CHECKING:
+    from quorate.shards.node.namespace_use import GatewayUse
+
+CERTIFICATES_S: Final = 1.0
+"""How often the files of certificates are looked at."""
+REMIND_S: Final = 86_400.0
+AUDIT_S: Final = 1.0
+QUOTAS_S: Final = 5.0
+"""How often a node looks whether there are quotas, until there are."""
+SPACE_S: Final = 0.25
+"""How often the free space of the disk is looked at when there is little."""
+SPACE_REST_S: Final = 1.0
+"""The same when there is much, so that a node at rest seldom wakes up."""
+HAND_OVER_PATIENCE_S: Final = 5.0
+"""Clients of a node whose disk is full wait for so long if other nodes may take over its groups."""
+
+
+async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
+    """Tells the engine how much space is missing. It takes no new data while the disk is almost full."""
+    since = trio.current_time()
+    while True:
+        former, now = engine.disk.shortage, trio.current_time()
+        shortage = space.check(former)
+        if shortage and not former:
+            since = now
+            log.error(
+                f"the disk is full: {space.free >> 20} MiB are free, {space.reserve >> 20} MiB are needed; "
+                "the node takes no new data until there is space again"
+            )
+        elif former and not shortage:
+            log.warning("the disk has space again, so the node takes new data")
+        engine.disk.shortage = shortage
+        engine.disk.is_full = bool(shortage) and (
+            now - since >= HAND_OVER_PATIENCE_S
+            or (shortage != Shortage.SEVERE and not engine.leaderships.has_successors)
+        )
+        if shortage != former:
+            waker.wake()
+        if space.must_keep:
+            try:
+                await trio.to_thread.run_sync(space.keep)
+            except OSError as error:
+                if error.errno != errno.ENOSPC:  # Else it tries again when there is space.
+                    log.warning("no space can be kept for a full disk", reason=error.strerror)
+                    space.keeps = False
+        is_near = engine.disk.shortage or space.free < 4 * space.reserve
+        await trio.sleep(SPACE_S if is_near else SPACE_REST_S)
+
+
+async def dial_itself(address: str, connect: Callable[[], ByteLink], wanted: str) -> ByteLink:
+    """Connects to the node at ``address`` only. It passes on what others must answer, and they trust it."""
+    await trio.lowlevel.checkpoint()
+    if wanted != address:
+        raise ConnectionRefusedError("this node asks the others")
+    return connect()
+
+
+async def count_quotas(
+    address: str, dial: Callable[[str], Awaitable[ByteLink]], cluster: ClusterAccess, engine: Engine,
+    itself: SelfDescription, store: Store, gateways: Sequence[GatewayUse] = (),
+) -> None:
+    """Counts what namespaces use once any has a quota. Until then it does not load what that needs."""
+    while True:
+        await trio.sleep(QUOTAS_S)
+        if quotas(cluster.settings):
+            break
+    from quorate.shards.node.namespace_use import NamespaceUse
+    from quorate.shards.node.quotas import QuotaMeter
+
+    use = NamespaceUse(engine.known, engine.groups, store, engine.watches.primitives, gateways)
+    itself.count_with(use.of)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(use.stored.run)
+        nursery.start_soon(QuotaMeter(address, dial, cluster, engine.quota_use).run)
+
+
+async def keep_audit(audit: AuditFile) -> None:
+    """Writes now and then how often refusals were repeated."""
+    while True:
+        await trio.sleep(AUDIT_S)
+        audit.tick()
+
+
+def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> bool:
+    """A revocation counts even if the node's own new certificate is refused."""
+    before = credentials.revoked
+    try:
+        return credentials.refresh()
+    finally:
+        if credentials.revoked is not before:
+            for port in ports:
+                port.drop_revoked()
+
+
+async def follow_files(
+    credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
+) -> None:
+    """Takes new certificates when their files change, and lets the ``ports`` close connections whose
+    certificates were revoked. Warns every day of those that end soon, or do not name
+    ``hosts``, the addresses that others use for this node. ``news`` always has the latest warnings."""
+    remind_at, reminders, objection = trio.current_time(), list[str](), ""
+
+    def refused(reason: str) -> None:
+        fault = f"new certificate files are not used, the former ones stay in use: {reason}"
+        news.warnings[:], news.is_refused = [fault, *reminders], True
+        log.error(fault)
+
+    while True:
+        try:
+            is_new = _refresh(credentials, ports)
+            if is_new:
+                log.info("certificates reloaded")
+            if is_new or objection:  # The former files may have returned.
+                remind_at, objection = trio.current_time(), ""
+            if trio.current_time() >= remind_at:
+                remind_at += REMIND_S
+                files = credentials.files
+                ends, misnamed = certificate_ends(files), naming_warning(files, hosts)
+                reminders = end_warnings(ends) + ([] if misnamed is None else [misnamed])
+                news.first_ends.clear()
+                news.first_ends.update(first_ends(ends))
+                news.warnings[:], news.is_refused = reminders, False
+                for warning in reminders:
+                    log.warning(warning)
+            await trio.sleep(CERTIFICATES_S)
+        except CertificateError as error:
+            refused(str(error))
+        except CannotReplace as error:
+            if str(error) != objection:  # Other files may still be being copied.
+                remind_at, objection = trio.current_time(), str(error)
+            elif trio.current_time() >= remind_at:
+                remind_at += REMIND_S
+                refused(objection)
+            await trio.sleep(CERTIFICATES_S)

@@ -1,0 +1,77 @@
+"""Which slots a stored replica has, and how it gives up those that another group has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Iterator
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.moving.export import ACTIVATION, LEVEL_SHIFT, SLOT_TIME
+from quorate.primitives.wire.records import (
+    Kind,
+    Move,
+    MoveStep,
+    decode_answer,
+    decode_entry,
+    decode_record,
+    decode_slots,
+    encode_entry,
+    encode_move,
+    encode_slots,
+)
+from quorate.raftgroup.types import Entry, EntryKind
+from quorate.shards.replica.interfaces.store import StoreDamaged
+
+_NO_MOVE: Final = (1 << 63) - 1
+"""The number of the move by which a group gives up slots that another one has."""
+_ARRIVED: Final = 1 << 32
+"""Stands for the epoch of a slot that comes with an entry: above all others."""
+
+
+def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
+    """The slots that a group owns after these entries, with their epochs. Applying them would need writes."""
+    slots = applier.owned()
+    frozen = {move: one.slots for move, one in applier.frozen.items()}
+    for record in _moves(entries):
+        if record.step == MoveStep.FREEZE:
+            frozen[record.move] = decode_slots(record.body)
+        elif record.step == MoveStep.THAW:
+            frozen.pop(record.move, None)
+        elif record.step == MoveStep.RELEASE:
+            for slot in frozen.pop(record.move, {}):
+                slots.pop(slot, None)
+        elif record.step == MoveStep.ACTIVATE:
+            count = ACTIVATION.unpack_from(record.body)[3] & (1 << LEVEL_SHIFT) - 1
+            times = record.body[ACTIVATION.size : ACTIVATION.size + count * SLOT_TIME.size]
+            slots.update({slot: _ARRIVED for slot, _ in SLOT_TIME.iter_unpack(times)})
+    return slots
+
+
+def _moves(entries: Iterable[Entry]) -> Iterator[Move]:
+    for entry in entries:
+        if entry.kind == EntryKind.NORMAL:
+            for data in decode_entry(entry.data)[1]:
+                if data[0] == Kind.MOVE and isinstance(record := decode_record(data), Move):
+                    yield record
+
+
+def keep_only(applier: Applier, kept: Container[int], flush: Callable[[], None]) -> None:
+    """Ends the moves of a group, and deletes its other slots. ``flush`` writes the applier's changes."""
+    for move, frozen in list(applier.frozen.items()):
+        apply_whole(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
+    foreign = {slot: epoch for slot, epoch in applier.owned().items() if slot not in kept}
+    if foreign:
+        apply_whole(applier, [encode_move(Move(MoveStep.FREEZE, _NO_MOVE, 1, 0, encode_slots(foreign)))])
+        flush()
+        apply_whole(applier, [encode_move(Move(MoveStep.RELEASE, _NO_MOVE, 1, 0, b""))])
+        flush()
+
+
+def apply_whole(applier: Applier, records: list[bytes]) -> None:
+    """Applies records that are in no log. Raises :class:`StoreDamaged` if one is refused."""
+    applied = applier.apply(encode_entry(applier.log_time_ms, records))
+    for answer in applied.answers:
+        if answer is not None and answer[0] != Code.OK:
+            text = decode_answer(answer).result.decode(errors="replace")
+            raise StoreDamaged(f"group {applier.group} refuses to end what was under way: {text}")

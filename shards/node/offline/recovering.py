@@ -1,0 +1,458 @@
+"""Makes a surviving node the whole cluster, after the others were lost for good. The node must not run.
+
+The node becomes the only voter of every group, with all entries of its logs: it cannot tell which of them
+were committed. If the stores of other nodes have survived, too, it takes over each group from the one that
+has the most of it. Slots may have moved between the moments at which these replicas stopped, so that none of
+them has them. An older replica that still does becomes a group of its own, with only these slots. Slots that
+no store has begin again, empty. Revisions, and so fencing tokens, go on above all that the cluster ever
+handed out: their upper bits then have the time of day, which grows faster than any group can count.
+
+The cluster gets a new id. So a lost node that starts again after all cannot disturb it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from quorate.primitives.host.applier import INCARNATION_SHIFT, Applier
+from quorate.primitives.host.catalog import REMAINS
+from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.primitives.types.id_generator import machine as id_generator_machine
+from quorate.primitives.types.id_generator.machine import IdGeneratorMachine
+from quorate.primitives.types.kv.machine import KvMachine
+from quorate.primitives.types.queue import machine as queue_machine
+from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import U64, encode_entry, wants_flush
+from quorate.primitives.wire.succession import is_successor
+from quorate.raftgroup.types import NOBODY, Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.node.offline.ownership import keep_only, slots_after
+from quorate.shards.replica.group.applying import StateSink
+from quorate.shards.replica.interfaces.store import (
+    Batch,
+    ReplicaIdentity,
+    StateView,
+    Store,
+    StoreDamaged,
+    StoredReplica,
+)
+from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.machine import SystemMachine
+from quorate.shards.replica.system.placement import machines_of
+from quorate.shards.replica.system.records import node_record, recover_record, state_query
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.runtime.peers.membership import Admission, encode_admission
+
+_READ_BYTES: Final = 1 << 20
+_FLUSH_BYTES: Final = 8 << 20
+_FIRST_STATE: Final = 1
+_FIRST_TERM: Final = Term(1)
+_ERA_S: Final = 1_704_067_200
+"""The beginning of 2024. The clock must be right to the hour, not to the second."""
+_REVISION_BITS: Final = 23
+"""A second counts for eight million revisions. Until 2058, floats of other languages can hold them."""
+_REVISIONS_SKIPPED: Final = 1 << 40
+"""At least so many, if the clock is wrong by years."""
+NUMBERS_SKIPPED: Final = 1 << 40
+"""Ids and positions skip so many, since only lost nodes may have known the last ones: more than a generator
+or queue hands out in 18 hours."""
+_RAISED: Final = {
+    IdGeneratorMachine.TYPE: id_generator_machine.raised,
+    queue_machine.QueueMachine.TYPE: queue_machine.raised,
+}
+"""By type: what raises the numbers in the one row of its table 0."""
+
+
+class Remains(NamedTuple):
+    """What has survived of a group."""
+
+    group: GroupId
+    slots: int
+    voter: bool
+    """Whether its replica was a voter. If not, it may lack more."""
+    term: Term
+    last: Index
+    """Its last log entry. Of several survivors, the one with the highest term and entry lost the least."""
+    is_lost: bool
+    """Whether no store has a replica of the group."""
+    source: str = ""
+    """The name of the store that has the most of it; empty for the node's own."""
+    former: GroupId | None = None
+    """For a new group: the one whose older replica it is."""
+
+
+def sole_replica(identity: ReplicaIdentity, epoch: int) -> StoredReplica:
+    """A replica that is its group's only member, with a state that its log does not explain. The log begins
+    behind a first entry, so that new members get the state by a snapshot."""
+    first = Index(1)
+    return StoredReplica(
+        identity, Membership((identity.replica,)), HardState(_FIRST_TERM, NOBODY, first), first, epoch
+    )
+
+
+def store_replica(batch: Batch, stored: StoredReplica) -> None:
+    """Stores what :func:`sole_replica` returned."""
+    batch.cut_log(stored.identity.group, stored.applied, _FIRST_TERM, keep=False)
+    batch.create(stored)
+
+
+def instances(state: StateView, slots: Iterable[int]) -> Iterator[tuple[int, bytes]]:
+    """The type of each partition in the slots of a group, and what the keys of its rows begin with before the
+    table."""
+    for slot in slots:
+        prefix = host_prefix(slot, HostTable.INSTANCE)
+        for key, instance in state.scan(prefix, after(prefix)):
+            yield instance[0], key[:2] + key[len(prefix) :]
+
+
+def _unapplied(store: Store, stored: StoredReplica) -> Iterator[Entry]:
+    log, index = store.log(stored.identity.group), stored.applied
+    while index < log.last_index():
+        for entry in log.entries(Index(index + 1), Index(log.last_index() + 1), _READ_BYTES):
+            yield entry
+            index = entry.index
+
+
+def _end(store: Store, stored: StoredReplica) -> tuple[Term, Index]:
+    log = store.log(stored.identity.group)
+    return log.term(log.last_index()), log.last_index()
+
+
+def read_state(store: Store) -> ClusterState | None:
+    """The cluster's state after the last entry in a store's log; None if it has none. Writes nothing."""
+    stored = next((one for one in store.replicas() if one.identity.group == SYSTEM_GROUP), None)
+    if stored is None:
+        return None
+    machines = machines_of(SYSTEM_GROUP)
+    applier = Applier(SYSTEM_GROUP, store.state(SYSTEM_GROUP, stored.epoch), machines)
+    for entry in _unapplied(store, stored):
+        if entry.kind == EntryKind.NORMAL:
+            applier.apply(entry.data)
+    applier.query(state_query())
+    machine = machines[SystemMachine.TYPE]
+    return machine.state if isinstance(machine, SystemMachine) else None
+
+
+def sole_admission(cluster_id: bytes, node: NodeInfo, replica: ReplicaId) -> bytes:
+    """The encoded admission of a node that is the whole cluster. ``replica`` is its replica of group 0."""
+    return encode_admission(Admission(cluster_id, node.id, replica, ((replica, node.id),), (node,)))
+
+
+class Survivor:
+    """The store of a surviving node, and those of others."""
+
+    def __init__(
+        self, store: Store, store_id: bytes, pause: Callable[[], None],
+        others: Mapping[str, Store] = MappingProxyType({}), name: str = "",
+    ) -> None:
+        """Changes nothing. ``pause`` waits a moment, for a store that is behind. ``others``: stores of other
+        nodes by name, which are only read. ``name``: the node's name. With it, ``store`` may be a new one
+        that replaces a damaged store. Raises :class:`StoreDamaged` if a node does not know its cluster, or
+        belongs to another one."""
+        self._store: Final = store
+        self._pause: Final = pause
+        self._stores: Final = {"": store, **others}
+        self._own: Final = {stored.identity.group: stored for stored in store.replicas()}
+        states = {key: read_state(one) for key, one in self._stores.items()}
+        is_new = states[""] is None and bool(name and others)
+        if is_new:
+            del states[""]
+        self.earlier: Final[list[str]] = []
+        """Names of stores from before the node was recovered. They are not read."""
+        first = next(iter(states.values()))
+        cluster_id = None if first is None else first.shard_map.cluster_id
+        for key, state in states.items():
+            if state is None or cluster_id is None:
+                raise StoreDamaged(f"{key or 'this node'} does not know its cluster yet")
+            if is_successor(cluster_id, state.shard_map.cluster_id):
+                self.earlier.append(key)
+                del self._stores[key]
+            elif cluster_id != state.shard_map.cluster_id:
+                raise StoreDamaged(f"{key} belongs to another cluster")
+        self._sources: Final = self._best()
+        """By group: the name of the store that has the most of it, and its replica there."""
+        state = states[self._sources[SYSTEM_GROUP][0]]
+        nodes = [] if state is None else sorted(state.shard_map.nodes.values())
+        mine = [
+            one for one in nodes if (computer_of(one.name) == name if is_new else one.store_id == store_id)
+        ]
+        if state is None or not mine:
+            raise StoreDamaged("the cluster has removed this node: begin with another one")
+        self.state: Final[ClusterState] = state
+        self.node: Final = mine[0].id
+        self.info: Final = mine[0]._replace(name=name or mine[0].name, store_id=store_id)
+        """The node as the new cluster knows it."""
+        for group in set(self._sources) - set(state.placements) - set(self._own):
+            # It was removed from the cluster. A higher number is newer than the surviving state of group 0.
+            if group < state.next_group:
+                del self._sources[group]
+        self.missing: Final = set(range(SLOTS))
+        """The slots that no store has."""
+        for source, stored in self._sources.values():
+            self.missing.difference_update(self._slots_of(source, stored))
+        self._older: Final[dict[GroupId, set[int]]] = {}
+        """The slots of each new group that an older replica becomes."""
+        self._add_older()
+
+    def _best(self) -> dict[GroupId, tuple[str, StoredReplica]]:
+        best: dict[GroupId, tuple[str, StoredReplica]] = {}
+        ends: dict[GroupId, tuple[Term, Index]] = {}
+        for name, store in self._stores.items():
+            for stored in store.replicas():
+                group, end = stored.identity.group, _end(store, stored)
+                if group not in ends or end > ends[group]:
+                    ends[group], best[group] = end, (name, stored)
+        return best
+
+    def _slots_of(self, source: str, stored: StoredReplica) -> dict[int, int]:
+        if stored.identity.group == SYSTEM_GROUP:
+            return {}
+        store = self._stores[source]
+        with closing(self._applier(stored, store)) as applier:
+            return slots_after(applier, _unapplied(store, stored))
+
+    def _add_older(self) -> None:
+        """Takes each missing slot from the replica that had it last."""
+        # A move that is under way would give its slots to its target.
+        wanted = self.missing.difference(*(move.slots for move in self.state.moves.values()))
+        if not wanted:
+            return
+        replicas = [(name, stored) for name, store in self._stores.items() for stored in store.replicas()]
+        best: dict[int, tuple[int, tuple[Term, Index], int]] = {}
+        for at, (name, stored) in enumerate(replicas):
+            end = _end(self._stores[name], stored)
+            for slot, epoch in self._slots_of(name, stored).items():
+                if slot in wanted:
+                    best[slot] = max(best.get(slot, (epoch, end, at)), (epoch, end, at))
+        first = max(self.state.next_group, max(self._sources) + 1)
+        for number, at in enumerate(sorted({at for _, _, at in best.values()}), start=first):
+            self._sources[GroupId(number)] = replicas[at]
+            self._older[GroupId(number)] = {slot for slot, (_, _, its) in best.items() if its == at}
+        self.missing.difference_update(best)
+
+    def remains(self) -> list[Remains]:
+        """What has survived of each group."""
+        found, owners = [], list(self.state.shard_map.owners)
+        for group, taken in self._older.items():
+            for slot in taken:
+                owners[slot] = group
+        for group in sorted({*self.state.placements, *self._sources}):
+            slots = owners.count(group)
+            if group not in self._sources:
+                found.append(Remains(group, slots, False, Term(0), Index(0), True))
+                continue
+            source, stored = self._sources[group]
+            term, last = _end(self._stores[source], stored)
+            members, replica = stored.membership, stored.identity.replica
+            former = stored.identity.group if group in self._older else None
+            voter = replica in members.incoming or replica in members.outgoing
+            found.append(Remains(group, slots, voter, term, last, False, source, former))
+        return found
+
+    def recover(
+        self, cluster_id: bytes, time_s: int, known: Mapping[GroupId, int] = MappingProxyType({}),
+        skipped: int = NUMBERS_SKIPPED,
+    ) -> int:
+        """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
+        an interruption it must be repeated before the node starts. ``known``: the last revision that is left
+        of the former cluster, by group; by default that of the group's state. ``skipped``: how many ids and
+        positions each generator and queue skips."""
+        last = max(
+            self._applier(stored, store).revision
+            for store in self._stores.values()
+            for stored in store.replicas()
+        )
+        revision = max(time_s - _ERA_S << _REVISION_BITS, last + _REVISIONS_SKIPPED)
+        incarnation = revision >> INCARNATION_SHIFT
+        owned: dict[int, tuple[int, int]] = {}
+        replicas = self._identities()
+        # Older replicas first, since newer ones of other stores replace the node's own.
+        for group in {**self._older, **self._sources}:
+            if group != SYSTEM_GROUP:
+                for slot, epoch in self._keep(
+                    group, replicas[group], revision, [], known, skipped
+                ).items():
+                    owned[slot] = max(owned.get(slot, (0, 0)), (epoch, group))
+        owners, epochs = self._begin_again(replicas, owned, revision, skipped)
+        next_group = max(self.state.next_group, max(replicas) + 1)
+        next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
+        report = [time_s, self.info.name, incarnation]
+        record = recover_record(
+            self.node, cluster_id, replicas, next_group, next_replica, owners, epochs, report
+        )
+        is_known = self.info == self.state.shard_map.nodes[self.node]
+        records = [record] if is_known else [record, node_record(self.info)]
+        # Last, since everything before can be repeated.
+        self._keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], revision, records, known, skipped)
+        return incarnation
+
+    def _identities(self) -> dict[GroupId, ReplicaId]:
+        """The node's replica of each group that has survived: its own, or a new one."""
+        replicas = {group: stored.identity.replica for group, stored in self._own.items()}
+        following = max(self.state.next_replica, max(replicas.values(), default=0) + 1)
+        new = [group for group in self._sources if group not in replicas]
+        return replicas | {group: ReplicaId(following + at) for at, group in enumerate(new)}
+
+    def _begin_again(
+        self, replicas: dict[GroupId, ReplicaId], owned: dict[int, tuple[int, int]], revision: int,
+        skipped: int,
+    ) -> tuple[list[int], list[int]]:
+        """Creates the groups that are lost, adds them to ``replicas``, and returns the owner and epoch of
+        every slot. The groups' own states say which slots they own, except for those on their way."""
+        shard_map = self.state.shard_map
+        owners, epochs = list(shard_map.owners), list(shard_map.epochs)
+        moving = {slot for move in self.state.moves.values() for slot in move.slots}
+        new_epoch = 1 + max(epochs)
+        lost: dict[GroupId, list[int]] = {
+            group: [] for group in self.state.placements if group not in replicas
+        }
+        unused = GroupId(max(self.state.next_group, max(replicas) + 1))
+        for slot, owner in enumerate(shard_map.owners):
+            if slot in owned:
+                if slot not in moving:
+                    epochs[slot], owners[slot] = owned[slot]
+                continue
+            group = GroupId(owner) if owner in lost else unused
+            lost.setdefault(group, []).append(slot)
+            owners[slot], epochs[slot] = group, new_epoch
+        following = max(self.state.next_replica, max(replicas.values()) + 1)
+        for replica, (group, slots) in enumerate(lost.items(), start=following):
+            identity = ReplicaIdentity(group, ReplicaId(replica))
+            stored = sole_replica(identity, _FIRST_STATE)
+            applier = self._applier(stored, self._store)
+            applier.initialize(slots, new_epoch)
+            applier.raise_revision(revision)
+            batch = self._batch()
+            applier.flush(StateSink(batch, group, stored.epoch))
+            self._skip_ids(batch, stored, slots, skipped)
+            store_replica(batch, stored)
+            self._write(batch)
+            replicas[group] = identity.replica
+        return owners, epochs
+
+    def _keep(
+        self, group: GroupId, replica: ReplicaId, revision: int, records: list[bytes],
+        known: Mapping[GroupId, int], skipped: int,
+    ) -> dict[int, int]:
+        """Applies the whole log of a group and ``records``, and makes the node's replica its only member.
+        Returns the slots of the group with their epochs."""
+        source, stored = self._sources[group]
+        store, is_copy = self._stores[source], bool(source) or group in self._older
+        entries, (last_term, last) = _unapplied(store, stored), _end(store, stored)
+        if is_copy:
+            stored = self._copy(stored, ReplicaIdentity(group, replica), store)
+        applier, index = self._applier(stored, self._store), stored.applied
+
+        def flush() -> None:
+            batch = self._batch()
+            applier.flush(StateSink(batch, group, stored.epoch))
+            if not is_copy:
+                batch.applied(group, index, stored.membership)
+            self._write(batch)
+
+        for entry in entries:
+            if entry.kind == EntryKind.NORMAL:
+                if wants_flush(entry.data) or applier.overlay_bytes > _FLUSH_BYTES:
+                    flush()
+                applier.apply(entry.data)
+            index = entry.index
+        if records:
+            applier.apply(encode_entry(applier.log_time_ms, records))
+        else:
+            if group in self._older:
+                keep_only(applier, self._older[group], flush)
+            flush()
+            last_known = known.get(group, applier.revision)
+            self._note_lost(stored, list(applier.served), last_known, revision, skipped)
+        applier.raise_revision(revision)
+        slots = applier.owned()
+        batch = self._batch()
+        applier.flush(StateSink(batch, group, stored.epoch))
+        # New members need a snapshot, since the log does not have everything that was done here.
+        batch.cut_log(group, last, last_term, keep=not is_copy)
+        if is_copy and group in self._own:
+            batch.drop_state(group, self._own[group].epoch)
+        term = Term(max(stored.hard_state.term, last_term) + 1)
+        batch.switch(stored._replace(
+            membership=Membership((replica,)), hard_state=HardState(term, NOBODY, last), applied=last
+        ))
+        self._write(batch)
+        return slots
+
+    def _note_lost(
+        self, stored: StoredReplica, slots: list[int], last: int, first: int, skipped: int
+    ) -> None:
+        """Makes key spaces refuse the revisions after the ``last`` one that is left, and primitives skip the
+        numbers that they handed out then. Programs may know them."""
+        group, batch = stored.identity.group, self._batch()
+        state = self._store.state(group, stored.epoch)
+        for type_, prefix in instances(state, slots):
+            if type_ == KvMachine.TYPE:
+                key = prefix + bytes((kv_versions.META,)) + kv_versions.LOST
+                row = kv_versions.add_lost(state.get(key) or b"", last, first)
+                batch.put_state(group, stored.epoch, key, row)
+            elif type_ == EtcdMachine.TYPE:
+                key = prefix + bytes((kv_versions.META,)) + etcd_revisions.STATE
+                batch.put_state(group, stored.epoch, key, etcd_revisions.restored(state.get(key), first))
+            raised, key = _RAISED.get(type_), prefix + b"\0"
+            numbers = None if raised is None else state.get(key)
+            if raised is not None and numbers is not None:
+                batch.put_state(group, stored.epoch, key, raised(numbers, skipped))
+        self._skip_ids(batch, stored, slots, skipped)
+        self._write(batch)
+
+    def _skip_ids(self, batch: Batch, stored: StoredReplica, slots: list[int], skipped: int) -> None:
+        """Makes the generators that will be created in these slots skip ids, and etcd's key spaces skip
+        revisions. They may have existed, too."""
+        group = stored.identity.group
+        state = self._store.state(group, stored.epoch)
+        kinds = (
+            (IdGeneratorMachine.TYPE, U64.pack(skipped), id_generator_machine.raised),
+            (EtcdMachine.TYPE, etcd_revisions.following(etcd_revisions.FIRST), etcd_revisions.raised),
+        )
+        for slot in slots:
+            for type_, remains, raised in kinds:
+                prefix = table_prefix(slot, CATALOG_ID, 0, REMAINS) + bytes((type_,))
+                batch.put_state(group, stored.epoch, prefix, remains)
+                for key, row in state.scan(prefix, after(prefix)):
+                    batch.put_state(group, stored.epoch, key, raised(row, skipped))
+
+    def _copy(self, stored: StoredReplica, identity: ReplicaIdentity, source: Store) -> StoredReplica:
+        """Copies the state of a replica. Until it becomes valid, the node's own replica of the group, if
+        there is one, stays as it is."""
+        group, own = identity.group, self._own.get(identity.group)
+        epoch = _FIRST_STATE if own is None else max(own.epoch, own.epoch_used) + 1
+        batch = self._batch()
+        if own is None:
+            batch.drop_state(group, epoch)  # Of an interrupted recovery.
+        else:
+            batch.use_epoch(group, epoch)
+        self._write(batch)
+        batch, size = self._batch(), 0
+        for key, value in source.state(stored.identity.group, stored.epoch).scan(b"", None):
+            batch.put_state(group, epoch, key, value)
+            size += len(key) + len(value)
+            if size > _READ_BYTES:
+                self._write(batch)
+                batch, size = self._batch(), 0
+        self._write(batch)
+        return stored._replace(identity=identity, epoch=epoch, epoch_used=0)
+
+    def _applier(self, stored: StoredReplica, store: Store) -> Applier:
+        group = stored.identity.group
+        levels = Levels(former=self.state.former_level)
+        return Applier(group, store.state(group, stored.epoch), machines_of(group), levels=levels)
+
+    def _batch(self) -> Batch:
+        return self._store.batch(self._store.last_round + 1)
+
+    def _write(self, batch: Batch) -> None:
+        while not self._store.write(batch):
+            self._pause()

@@ -1,0 +1,228 @@
+"""Builds the store of a node from a backup. The node is then the whole cluster, and others can join it.
+
+The groups keep their numbers and their slots. Sessions end, and so do moves of slots. The groups were not
+read at the same moment, so a slot on its way may be in two of them; then the later owner keeps it.
+
+Some numbers must never go back, so they skip all that the cluster can have handed out after the backup.
+Revisions, and with them fencing tokens, grow with the time of day. Ids and positions in queues grow with the
+time since the backup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Final, NamedTuple
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import Expire, encode_expire
+from quorate.raftgroup.types import ReplicaId
+from quorate.shards.engine.balancing.slots import EVEN
+from quorate.shards.node.offline.ownership import apply_whole, keep_only
+from quorate.shards.node.offline.recovering import Survivor, sole_replica, store_replica
+from quorate.shards.replica.group.applying import StateSink
+from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, Store, StoreDamaged
+from quorate.shards.replica.system.machine import SystemMachine
+from quorate.shards.replica.system.placement import machines_of
+from quorate.shards.replica.system.records import (
+    admit_record,
+    create_group_record,
+    end_move_record,
+    level_record,
+    member_record,
+    setting_record,
+    state_query,
+)
+from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
+
+Rows = Iterable[tuple[bytes, bytes]]
+
+_NUMBER_BITS: Final = 24
+"""Ids and positions skip so many bits' worth a second: more than one generator or queue hands out."""
+_SESSIONS_A_STEP: Final = 1000
+
+
+class Wishes(NamedTuple):
+    """What the new cluster should be like."""
+
+    groups: int | None = None
+    """Number of groups. None: as in the backup."""
+    replicas: int | None = None
+    """Replicas of each group. None: as in the backup."""
+    ordering: str | None = None
+    """The protocol of the data groups. None: as in the backup."""
+
+
+class Restored(NamedTuple):
+    """The outcome."""
+
+    node: int
+    replica: int
+    """The node's replica of group 0."""
+    cluster_id: bytes
+    incarnation: int
+    sessions: int
+    """Sessions that ended."""
+    tokens: int
+    """Tokens that are valid again, as they were at the time of the backup."""
+
+
+def slots_missing(owned: Iterable[Iterable[int]]) -> list[int]:
+    """The slots that no group of a backup has."""
+    found = {slot for slots in owned for slot in slots}
+    return [slot for slot in range(SLOTS) if slot not in found]
+
+
+class Restoring:
+    """Fills an empty store."""
+
+    def __init__(self, store: Store, pause: Callable[[], None]) -> None:
+        """``pause`` waits a moment, for a store that is behind."""
+        self._store: Final = store
+        self._pause: Final = pause
+        self._epochs: Final[dict[GroupId, int]] = {}
+        """The epoch of each group's rows."""
+        self._revisions: Final[dict[GroupId, int]] = {}
+        """The revision of each group in the backup."""
+        self._system = SystemMachine()
+        """That of the last applier of group 0."""
+
+    def begin(self, group: GroupId) -> None:
+        """Begins with a group's rows. If it had some already, they were read too early and are deleted."""
+        former = self._epochs.get(group)
+        self._epochs[group] = 1 if former is None else former + 1
+        if former is not None:
+            batch = self._batch()
+            batch.drop_state(group, former)
+            self._write(batch)
+
+    def add(self, group: GroupId, rows: Rows) -> None:
+        """Adds rows to a group."""
+        batch, epoch = self._batch(), self._epochs[group]
+        for key, value in rows:
+            batch.put_state(group, epoch, key, value)
+        self._write(batch)
+
+    def finish(
+        self, name: str, store_id: bytes, cluster_id: bytes, saved_s: int, now_s: int, wishes: Wishes
+    ) -> Restored:
+        """Makes the node ``name`` the whole cluster ``cluster_id``. ``saved_s`` is the time at which the
+        backup began. Raises :class:`StoreDamaged` if the backup cannot make up a cluster."""
+        if SYSTEM_GROUP not in self._epochs:
+            raise StoreDamaged("the backup lacks group 0")
+        skipped = max(1, now_s - saved_s) << _NUMBER_BITS
+        for number, (group, epoch) in enumerate(self._epochs.items(), start=1):
+            batch = self._batch()
+            store_replica(batch, sole_replica(ReplicaIdentity(group, ReplicaId(number)), epoch))
+            self._write(batch)
+        owners = self._owners()
+        groups = [group for group in self._epochs if group != SYSTEM_GROUP]
+        sessions = sum([self._settle(group, owners) for group in groups])
+        tokens = self._admit(name, store_id, wishes)
+        survivor = Survivor(self._store, store_id, self._pause)
+        incarnation = survivor.recover(cluster_id, now_s, self._revisions, skipped)
+        replica = next(
+            one.identity.replica for one in self._store.replicas() if one.identity.group == SYSTEM_GROUP
+        )
+        return Restored(survivor.node, replica, cluster_id, incarnation, sessions, tokens)
+
+    # --- Groups -------------------------------------------------------------------------------------
+
+    def _owners(self) -> dict[int, tuple[int, GroupId]]:
+        """The epoch and the group of each slot, by the groups' own states."""
+        owners: dict[int, tuple[int, GroupId]] = {}
+        for group in self._epochs:
+            if group != SYSTEM_GROUP:
+                for slot, epoch in self._applier(group).owned().items():
+                    owners[slot] = max(owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
+        missing = SLOTS - len(owners)
+        if missing:
+            raise StoreDamaged(f"the backup lacks {missing} of {SLOTS} slots")
+        return owners
+
+    def _settle(self, group: GroupId, owners: dict[int, tuple[int, GroupId]]) -> int:
+        """Ends the moves and the sessions of a group. Returns the number of sessions."""
+        applier = self._applier(group)
+        self._revisions[group] = applier.revision
+        own = {slot for slot, (_, owner) in owners.items() if owner == group}
+        keep_only(applier, own, partial(self._flush, applier))
+        sessions = applier.sessions
+        for at in range(0, len(sessions), _SESSIONS_A_STEP):
+            ended = sessions[at : at + _SESSIONS_A_STEP]
+            apply_whole(applier, [encode_expire(Expire(one.session_id, one.number)) for one in ended])
+            self._flush(applier)
+        self._flush(applier)
+        applier.close()
+        return len(sessions)
+
+    # --- Group 0 ------------------------------------------------------------------------------------
+
+    def _admit(self, name: str, store_id: bytes, wishes: Wishes) -> int:
+        """Adds the node to the cluster's state, whose own nodes are lost, and notes the wishes. Returns the
+        number of tokens."""
+        applier = self._applier(SYSTEM_GROUP)
+        state = self._cluster(applier)
+        records = [level_record(max(LEVEL, state.level))]
+        records += [end_move_record(move, done=False) for move in state.moves]
+        records += [
+            member_record(member, member._replace(state=NodeState.LOST)) for member in state.members.values()
+        ]
+        records.append(admit_record(name, "", "", store_id, NodeState.ACTIVE))
+        apply_whole(applier, records)
+        state = self._cluster(applier)
+        records = [setting_record(Setting.PAUSED, None)]
+        if wishes.replicas is not None:
+            records.append(setting_record(Setting.REPLICAS, wishes.replicas))
+        if wishes.ordering is not None:
+            records.append(setting_record(Setting.ORDERING, wishes.ordering))
+        if wishes.groups is not None:
+            records += self._resize(state, wishes.groups)
+        apply_whole(applier, records)
+        self._flush(applier)
+        applier.close()
+        return len(state.access.tokens)
+
+    def _resize(self, state: ClusterState, wanted: int) -> Iterator[bytes]:
+        """Creates groups, or has the cluster empty and remove some. Their slots move once the node runs."""
+        for setting in state.settings:
+            if setting.startswith(Setting.EMPTY):
+                yield setting_record(setting, None)
+        groups = sorted(group for group in {*state.placements, *self._epochs} if group != SYSTEM_GROUP)
+        node = max(state.members)
+        following = state.next_group
+        for at in range(wanted - len(groups)):
+            yield create_group_record(GroupId(following + at), [node])
+        if wanted > len(groups):
+            yield setting_record(Setting.SLOTS, EVEN)
+        for group in groups[wanted:]:
+            yield setting_record(f"{Setting.EMPTY}{group}", 0)
+
+    def _cluster(self, applier: Applier) -> ClusterState:
+        applier.query(state_query())
+        state = self._system.state
+        if state is None:
+            raise StoreDamaged("the backup's group 0 has no cluster")
+        return state
+
+    # --- Applying -----------------------------------------------------------------------------------
+
+    def _applier(self, group: GroupId) -> Applier:
+        machines = machines_of(group)
+        system = machines.get(SystemMachine.TYPE)
+        if isinstance(system, SystemMachine):
+            self._system = system
+        return Applier(group, self._store.state(group, self._epochs[group]), machines)
+
+    def _flush(self, applier: Applier) -> None:
+        batch = self._batch()
+        applier.flush(StateSink(batch, applier.group, self._epochs[applier.group]))
+        self._write(batch)
+
+    def _batch(self) -> Batch:
+        return self._store.batch(self._store.last_round + 1)
+
+    def _write(self, batch: Batch) -> None:
+        while not self._store.write(batch):
+            self._pause()

@@ -1,9 +1,0 @@
-"""What the parts of a node's process share.
-
-- ``config.py``, ``logs.py``, ``faults.py``: the configuration, the log, and unexpected errors
-- ``certificate.py``, ``certificate_ends.py``: the node's certificates, and when they end
-- ``cluster_access.py``: the cluster's state, for tasks beside the node
-- ``audit_file.py``: the file of the audit log
-- ``tuning.py``: garbage collection, and the limit on open files
-- ``usage.py``, ``interpreter.py``: what the process uses of its computer, and how its Python was built
-"""

@@ -1,0 +1,329 @@
+"""What a leader checks before it accepts a client's request, by the rules in ``primitives/host/requests.py``.
+
+A refused command is not logged, so its answer has revision 0. Checks that depend on the group's state
+(sessions, command numbers, the slot's owner, whether the primitive exists) are made when the record is
+applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, command, query
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.limits import (
+    SESSION_TIMEOUT_MS_MAX,
+    SESSION_TIMEOUT_MS_MIN,
+    SHARED_FRAME_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import Operation, Refused
+from quorate.primitives.wire.records import (
+    ANSWER_HEADER,
+    COMMAND_HEADER_BYTES,
+    QUERY_HEADER_BYTES,
+    BadRecord,
+    Command,
+    CommandBatch,
+    Query,
+    Read,
+    Register,
+    Type,
+)
+from quorate.primitives.wire.transaction_records import PartKind, as_command, decode_parts, obstacle
+from quorate.router.slots import partition_of_key, slot_of_name
+from quorate.shards.replica.system.quotas import MAKES_ROOM, Over
+
+MACHINE_TYPE: Final[int] = MachineMachine.TYPE
+"""Each command is compared with it, and looking up the class would take longer."""
+_REMOVED_WHEN_IDLE: Final = frozenset(type for type, machine in machines().items() if machine.IDLE_MS)
+_ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
+"""Offset of the value in the answer to a query for an entry."""
+_SIZES_BYTES: Final = 6
+"""In a batch, for each command: the lengths of its arguments (2 bytes) and of its body (4 bytes)."""
+UNKNOWN: Final = -1
+"""The number of partitions is not known here."""
+PRIMITIVES_KEPT_MAX: Final = 4096
+"""How many primitives a :class:`PartitionTable` remembers."""
+
+
+class PartitionTable:
+    """What a node knows of the cluster's partitioning: the salt by which names hash to slots and keys to
+    partitions, and how many partitions each primitive has. It also has the cluster's level, and the versions
+    of users' machines that all nodes have."""
+
+    __slots__ = (
+        "_counts", "_last", "_last_count", "_look_up", "ask", "exists", "full", "full_namespaces",
+        "is_severe", "level", "machines", "over", "salt", "would_wait",
+    )
+
+    def __init__(
+        self, look_up: Callable[[PrimitiveId], int], exists: Callable[[int, str, str], bool] | None = None,
+        would_wait: Callable[[Command], bool] | None = None, ask: Callable[[Query], bytes] | None = None,
+    ) -> None:
+        """``look_up`` tells how many partitions a primitive has that is not remembered here. ``exists`` tells
+        whether the namespace has a primitive of that name, whose slot comes first. ``would_wait`` tells
+        whether a command whose reply may be deferred would have to wait. ``ask`` answers a query from the
+        state of a group that is led here."""
+        self.salt = b""
+        self.level = LEVEL
+        self.machines: Mapping[str, frozenset[int]] = {}
+        self.full: Refused | None = None
+        """The refusal of commands that take space, while the node's disk is full."""
+        self.over: Mapping[PrimitiveId, Over] = {}
+        """The refusals for primitives of namespaces that have reached their quota."""
+        self.full_namespaces: Mapping[str, Refused] = {}
+        """The refusals for new primitives in these namespaces."""
+        self.exists: Final = exists
+        self.would_wait: Final = would_wait
+        self.ask: Final = ask
+        self.is_severe = False
+        """Whether even commands that remove something are refused then."""
+        self._look_up: Final = look_up
+        self._counts: dict[PrimitiveId, int] = {}
+        self._last: PrimitiveId | None = None
+        """The latest primitive asked for: successive commands mostly go to the same one."""
+        self._last_count = 0
+
+    def count(self, primitive: PrimitiveId) -> int:
+        """The number of a primitive's partitions: 0 if it is not partitioned, :data:`UNKNOWN` if this node
+        does not know."""
+        if primitive is self._last:
+            return self._last_count
+        found = self._counts.get(primitive, UNKNOWN)
+        if found == UNKNOWN:
+            found = self._look_up(primitive)
+            if found == UNKNOWN:
+                return found
+            if len(self._counts) >= PRIMITIVES_KEPT_MAX:
+                self._counts.clear()
+            self._counts[primitive] = found
+        self._last, self._last_count = primitive, found
+        return found
+
+
+def check_command(data: bytes, request: Command, table: PartitionTable) -> None:
+    """Raises :class:`Refused` unless the command, encoded as ``data``, may be logged."""
+    operation = command(request.type, request.op)
+    args, body = request.args, request.body
+    size = COMMAND_HEADER_BYTES + 8 * len(request.exceptions) + len(body)
+    try:
+        if size + operation.measure(args, body) != len(data):
+            raise _not_shortest()
+        _check_effects(request, operation, table)
+    except Refused as refused:
+        raise _named(request.type, operation, refused) from None
+
+
+def _check_effects(request: Command, operation: Operation, table: PartitionTable) -> None:
+    """Refuses a well-formed command for which the cluster has no space or level, or that is misplaced."""
+    args = request.args
+    if table.full is not None or table.over:
+        refusal = _refusal_of_space(request, table)
+        if refusal is not None and (table.is_severe or _takes_space(request, operation, args, table)):
+            raise refusal
+        if operation.may_wait(args) and not operation.by_holder:
+            _check_waiting(request, table)
+    if table.level < LEVEL:
+        check_level(table.level, request.type, request.op, args)
+    if operation.key_at >= 0:
+        _check_partition(request, operation, args, table)
+    elif request.type == Type.CATALOG and request.op == CatalogOp.TRANSACT:
+        _check_transaction(request, table)
+    elif request.type == Type.CATALOG:
+        _check_slot(request.slot, args, table.salt)
+        if table.full_namespaces and request.op == CatalogOp.CREATE:
+            _check_new_name(request.slot, args, table)
+        if request.op == CatalogOp.CREATE and args[2] == MACHINE_TYPE and args[4]:
+            check_machine(request.body.decode(errors="replace"), 0, table)
+    elif request.type == MACHINE_TYPE:
+        check_machine(args[0], args[1], table)
+
+
+def _check_transaction(request: Command, table: PartitionTable) -> None:
+    """Checks each call of a transaction as if it came alone."""
+    try:
+        parts = decode_parts(request.body)
+    except BadRecord as error:
+        raise Refused(Code.BAD_REQUEST, str(error)) from None
+    for at, part in enumerate(parts):
+        try:
+            if part.type <= Type.SYSTEM:
+                raise Refused(Code.BAD_REQUEST, f"type is {part.type}; expected that of a primitive")
+            is_query = part.kind == PartKind.QUERY
+            operation = query(part.type, part.op) if is_query else command(part.type, part.op)
+            operation.measure(part.args, part.body)
+            reason = obstacle(OPERATIONS[part.type], part, parts[:at])
+            if reason:
+                raise Refused(Code.BAD_REQUEST, f"{operation.name} cannot take part: {reason}")
+            if not is_query:
+                _check_effects(as_command(request, part), operation, table)
+        except Refused as refused:
+            raise Refused(refused.code, f"step {at + 1} of {len(parts)}: {refused.text}") from None
+
+
+def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> None:
+    """Raises :class:`Refused` unless all commands of a batch may be logged. The code is always BAD_REQUEST,
+    upon which clients send the commands one by one: any other code would apply to each of them."""
+    operation = command(request.type, request.op)
+    args, bodies = request.args, request.bodies
+    count = len(bodies)
+    if table.full is not None or table.over:
+        refusal = _refusal_of_space(request, table)
+        if refusal is not None:
+            takes = [
+                table.is_severe or operation.takes_space(one, body)
+                for one, body in zip(args, bodies, strict=True)
+            ]
+            if all(takes) and not (operation.replaces and refusal.code == Code.QUOTA):
+                raise refusal  # Its code is the answer to each of the commands.
+            if any(takes):
+                raise Refused(Code.BAD_REQUEST, "some of its commands need space, and there is none")
+    size = COMMAND_HEADER_BYTES + 8 * len(request.exceptions) + _SIZES_BYTES * count
+    at = 0
+    try:
+        if len(data) > SHARED_FRAME_BYTES_MAX:
+            raise Refused(Code.BAD_REQUEST, f"{len(data)} bytes; expected {SHARED_FRAME_BYTES_MAX} at most")
+        if table.level < LEVEL:
+            for part in args:
+                check_level(table.level, request.type, request.op, part)
+        if operation.deferred:
+            raise Refused(Code.BAD_REQUEST, "its reply may be deferred, so it needs a record of its own")
+        for at in range(count):
+            body = bodies[at]
+            size += operation.measure(args[at], body) + len(body)
+            if operation.key_at >= 0:
+                _check_partition(request, operation, args[at], table)
+            elif request.type == MACHINE_TYPE:
+                check_machine(args[at][0], args[at][1], table)
+        if size != len(data):
+            raise _not_shortest()
+    except Refused as refused:
+        named = _named(request.type, operation, refused)
+        raise Refused(Code.BAD_REQUEST, f"{named.text} (command {at + 1} of {count})") from None
+
+
+def check_query(data: bytes, request: Query, table: PartitionTable) -> None:
+    """Raises :class:`Refused` unless the query may be answered."""
+    operation = query(request.type, request.op)
+    args, body = request.args, request.body
+    try:
+        if QUERY_HEADER_BYTES + len(body) + operation.measure(args, body) != len(data):
+            raise _not_shortest()
+        if request.type == Type.CATALOG and request.op == CatalogOp.LOOKUP:
+            _check_slot(request.slot, args, table.salt)
+    except Refused as refused:
+        raise _named(request.type, operation, refused) from None
+
+
+def check_register(request: Register) -> None:
+    """Raises :class:`Refused` unless the session may be registered."""
+    if not SESSION_TIMEOUT_MS_MIN <= request.timeout_ms <= SESSION_TIMEOUT_MS_MAX:
+        expected = f"{SESSION_TIMEOUT_MS_MIN} to {SESSION_TIMEOUT_MS_MAX}"
+        raise Refused(Code.BAD_REQUEST, f"REGISTER: timeout is {request.timeout_ms} ms; expected {expected}")
+
+
+def _refusal_of_space(request: Command | CommandBatch, table: PartitionTable) -> Refused | None:
+    """Why commands for this primitive may take no space; None if they may."""
+    full = table.full
+    if full is not None and request.type != Type.SESSION:  # NOOPs take the numbers of refused commands.
+        # A client that is told to wait tries another node soon.
+        remedy = "" if table.is_severe or full.code != Code.DISK_FULL else f", or {MAKES_ROOM}"
+        return Refused(full.code, full.text + remedy)
+    found = table.over.get(request.primitive)
+    return None if found is None or found.storing is None else Refused(found.storing.code, found.storing.text)
+
+
+def _takes_space(request: Command, operation: Operation, args: list[Any], table: PartitionTable) -> bool:
+    """Whether the command may store something new. Clients also send CREATE for a name that exists. Types
+    that hold no data, such as locks, may get new names: programs need them to go on."""
+    if request.type != Type.CATALOG or request.op != CatalogOp.CREATE:
+        takes = operation.takes_space(args, request.body)
+        return takes and (table.full is not None or _grows(request, operation, table))
+    return OPERATIONS[args[2]].takes_space and not _exists(request.slot, args, table)
+
+
+def _grows(request: Command, operation: Operation, table: PartitionTable) -> bool:
+    """Whether the command may make its primitive larger: it does not replace a value by one that is no
+    larger."""
+    if not operation.replaces or table.ask is None:
+        return True
+    args = request.args[: len(query(request.type, operation.replaces).arguments)]
+    answer = table.ask(Query(
+        request.slot, request.epoch, request.primitive, request.partition, request.type, operation.replaces,
+        Read.LINEARIZABLE, 0, args, b"",
+    ))
+    return answer[0] != Code.OK or max(0, len(answer) - _ENTRY_AT) < len(request.body)
+
+
+def _check_waiting(request: Command, table: PartitionTable) -> None:
+    """Refuses what would wait in a namespace that has as many waiting calls as it may."""
+    found = table.over.get(request.primitive)
+    if found is None or found.waiting is None:
+        return
+    if table.would_wait is None or table.would_wait(request):
+        raise Refused(found.waiting.code, found.waiting.text)
+
+
+def _check_new_name(slot: int, args: list[Any], table: PartitionTable) -> None:
+    """Refuses a new primitive in a namespace that has reached its quota. Types that the cluster removes when
+    they are idle count for no quota."""
+    refused = table.full_namespaces.get(args[0])
+    if refused is not None and args[2] not in _REMOVED_WHEN_IDLE and not _exists(slot, args, table):
+        raise Refused(refused.code, refused.text)
+
+
+def _exists(slot: int, args: list[Any], table: PartitionTable) -> bool:
+    """Whether there is a primitive of the name that these arguments of CREATE have."""
+    return table.exists is not None and table.exists(slot, args[0], args[1])
+
+
+def _check_slot(slot: int, args: list[Any], salt: bytes) -> None:
+    """Refuses a name in the wrong slot, where no client would find it."""
+    right = slot_of_name(salt, args[0], args[1])
+    if slot != right:
+        raise Refused(Code.BAD_REQUEST, f"slot is {slot}; expected {right}, to which the name hashes")
+
+
+def check_machine(name: str, version: int, table: PartitionTable) -> None:
+    """Refuses a user's machine, or a version of it, that a node does not have: the node would have to
+    stop."""
+    versions = table.machines.get(name, frozenset())
+    if name and not (version in versions if version else versions):
+        what = f"version {version} of the machine {name}" if version else f"the machine {name}"
+        remedy = "start each with --machine and its module (`quorate member ls` shows who has it)"
+        raise Refused(Code.UPGRADE_NEEDED, f"not all nodes have {what}: {remedy}")
+
+
+def _check_partition(
+    request: Command | CommandBatch, operation: Operation, args: list[Any], table: PartitionTable
+) -> None:
+    """Refuses a key in the wrong partition, where no client could read or remove it."""
+    partitions = table.count(request.primitive)
+    if partitions <= 1:
+        return
+    keys = args[operation.key_at :: operation.key_step] if operation.key_step else (args[operation.key_at],)
+    if (operation is APPEND_ENTRY or operation is APPEND_ELEMENT) and args[1]:
+        keys = (numbered(args[0], args[1]),)
+    for key in keys:
+        right = partition_of_key(table.salt, key, partitions)
+        if request.partition != right:
+            expected = f"{right} of {partitions}, to which the key hashes"
+            raise Refused(Code.BAD_REQUEST, f"partition is {request.partition}; expected {expected}")
+
+
+def _not_shortest() -> Refused:
+    text = "the arguments are not in CBOR's deterministic form: a length or a number has a shorter one"
+    return Refused(Code.BAD_REQUEST, text)
+
+
+def _named(type: int, operation: Operation, refused: Refused) -> Refused:
+    """Returns the refusal with the operation's name in its text."""
+    return Refused(refused.code, f"{NAMES[type]} {operation.name}: {refused.text}")

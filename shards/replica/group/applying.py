@@ -1,0 +1,482 @@
+"""What a replica does with committed entries: applies them, answers the requests that wait for them, writes
+the new state, and cuts the log behind it.
+
+State is written some time after it was applied (see ``shards/engine/flushes.py``), together with the applied
+index. After a crash the entries from there on are applied again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, Protocol
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.host.applier import Applied, Applier, has_sessions, stored_revision
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.requests import level_of_record
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import (
+    BadRecord,
+    Command,
+    Fire,
+    Record,
+    Register,
+    decode_entry,
+    encode_answer,
+    is_move,
+    level_of_entry,
+    wants_flush,
+)
+from quorate.raftgroup.membership import BadMembership, decode_membership
+from quorate.raftgroup.types import Entry, EntryKind, Index, LogReader, Membership, Term
+from quorate.shards.replica.group.hashing import HashJob
+from quorate.shards.replica.group.leases import LeaderLeases
+from quorate.shards.replica.group.proposals import Waiters
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import (
+    Batch,
+    StateWrites,
+    StoreDamaged,
+    StoredReplica,
+    StoredStates,
+)
+from quorate.shards.replica.messages.outbox import Outbox
+
+CUT_MIN: Final = 64
+"""Fewer entries are not worth a cut, unless the tail itself is smaller."""
+SIZES_MAX: Final = 4096
+ENTRY_COST: Final = 64
+"""What applying an entry costs at least, counted as bytes of commands."""
+ENTRY_COST_MAX: Final = 8192
+"""What an entry costs at most: large values take little time."""
+TIMER_ROW_COST: Final = 32
+"""What each row costs that a timer writes: a record of a few bytes may fire a thousand timers."""
+_LOST: Final = encode_answer(Code.LOST, 0)
+_SESSION_LOST: Final = encode_answer(Code.SESSION_LOST, 0)
+
+
+class StateOpener(Protocol):
+    """Opens the states of groups from the store."""
+
+    def open_state(self, group: GroupId, epoch: int) -> Applier:
+        """The state of a group, as written so far."""
+
+
+class Applying:
+    """Applies one group's committed entries, answers for them and writes what they changed."""
+
+    __slots__ = (
+        "_committed_us", "_deadline_ms", "_epoch", "_events", "_flushed", "_group", "_hash_due", "_hash_jobs",
+        "_leases", "_levels", "_opener", "_revision", "_store", "_sure_until", "_to_apply", "_wants_flush",
+        "applied", "applied_bytes", "asks_level", "changes", "firing", "flushed_bytes", "has_moved",
+        "is_unsure", "opened", "taken_cost", "waiters",
+    )
+
+    def __init__(
+        self, stored: StoredReplica, applier: Applier | None, leases: LeaderLeases, store: StoredStates,
+        opener: StateOpener | None = None, levels: Levels | None = None,
+    ) -> None:
+        """``applier``: None to open it with ``opener`` when it is needed."""
+        self._levels: Final = levels or Levels()
+        self.is_unsure = False
+        """Whether entries wait until the cluster's level is certain; see
+        ``shards/engine/jobs/level_checks.py``."""
+        self.asks_level = False
+        """Whether this node has yet to ask for it."""
+        self._sure_until = Index(0)
+        """The last entry that is known to have the level that this node knows."""
+        self.waiters: Final = Waiters()
+        self.applied: Index = stored.applied
+        self.applied_bytes = 0
+        """Bytes of entries applied since the start."""
+        self.flushed_bytes = 0
+        """``applied_bytes`` when the state was last written."""
+        self.changes = 0
+        """Entries applied since the start, without those that only ask for a state hash of this leader."""
+        self.firing = False
+        """Whether this leader has proposed a FIRE record that is not applied yet."""
+        self.has_moved = False
+        """Whether a step of moving slots was applied. The engine resets it."""
+        self._group: Final[GroupId] = stored.identity.group
+        self._epoch: Final = stored.epoch
+        self.opened: Applier | None = applier
+        """The state, while it is in memory."""
+        self._opener: Final = opener
+        self._revision: int | None = None
+        """The revision of a state that is not in memory, if known."""
+        self._deadline_ms: int | None = None
+        """When the next timer of a state that is not in memory is due."""
+        self._leases: Final = leases
+        self._store: Final = store
+        self._flushed: Index = stored.applied
+        self._to_apply: list[Entry] = []
+        self.taken_cost = 0
+        """The cost of all entries that were queued since the queue was last empty."""
+        self._committed_us = 0
+        """When the first entry that waits was committed."""
+        self._events: list[tuple[bytes, bytes, bytes]] = []
+        self._hash_due: list[tuple[bytes, int]] = []
+        self._wants_flush = False
+        """Whether the state must be written before anything else is applied."""
+        self._hash_jobs: list[HashJob] = []
+
+    # --- The state in memory ------------------------------------------------------------------------
+
+    @property
+    def applier(self) -> Applier:
+        """The group's state, which is opened from the store if it is not in memory."""
+        applier = self.opened
+        if applier is None:
+            if self._opener is None:
+                raise InvariantViolation(f"group {self._group} has no state")
+            applier = self.opened = self._opener.open_state(self._group, self._epoch)
+        return applier
+
+    def release(self) -> None:
+        """Removes the state from memory if the store has all of it, and neither sessions nor watches need it.
+        That of group 0 stays, since each node reads the cluster's state there."""
+        applier = self.opened
+        if (
+            applier is None or self._opener is None or self._group == SYSTEM_GROUP or self.is_dirty
+            or self._to_apply or self._hash_due or self._hash_jobs or self._events or not applier.is_unused
+        ):
+            return
+        self._deadline_ms, self._revision = applier.next_deadline_ms, applier.revision
+        self.opened = None
+        applier.close()
+
+    @property
+    def deadline_ms(self) -> int | None:
+        """The log time at which the next timer is due, see :attr:`Applier.next_deadline_ms`. On a follower
+        whose state was never in memory it is None."""
+        return self._deadline_ms if self.opened is None else self.opened.next_deadline_ms
+
+    @property
+    def revision(self) -> int:
+        """The group's revision. The state is not opened for this."""
+        if self.opened is not None:
+            return self.opened.revision
+        if self._revision is None:
+            self._revision = stored_revision(self._store.state(self._group, self._epoch))
+        return self._revision
+
+    def summary(self) -> tuple[int, int, int]:
+        """The revision, the number of sessions, and the bytes of state in memory. A state without sessions is
+        not opened for this."""
+        if self.opened is None and not has_sessions(self._store.state(self._group, self._epoch)):
+            return self.revision, 0, 0
+        applier = self.applier
+        return applier.revision, len(applier.sessions), applier.overlay_bytes + applier.cache_bytes
+
+    @property
+    def overlay_bytes(self) -> int:
+        """The approximate size of the next flush."""
+        return 0 if self.opened is None else self.opened.overlay_bytes
+
+    @property
+    def has_deletions(self) -> bool:
+        """Whether the deletion of primitives must continue."""
+        return self.opened is not None and bool(self.opened.deletions)
+
+    @property
+    def has_comparisons(self) -> bool:
+        """Whether digests of users' machines are to be logged or reported."""
+        return self.opened is not None and self.opened.comparing.has_news
+
+    # --- Entries ------------------------------------------------------------------------------------
+
+    @property
+    def may_apply(self) -> bool:
+        """Whether committed entries wait, and neither a state hash nor a flush holds them back."""
+        return bool(self._to_apply) and not (self._hash_due or self._wants_flush or self.is_unsure)
+
+    def take(self, committed: Sequence[Entry], now_us: int = 0) -> None:
+        """Queues newly committed entries, in log order."""
+        if not self._to_apply:
+            self._committed_us, self.taken_cost = now_us, 0
+        for entry in committed:
+            self.taken_cost += ENTRY_COST + len(entry.data)
+        self._to_apply.extend(committed)
+
+    def apply(self, now_ms: int, led_term: Term, out: Outbox, budget: int) -> Membership | None:
+        """Applies waiting entries, up to one that asks for a state hash, or that must find everything
+        written, and about as many as ``budget`` allows. ``led_term`` is the term that this replica leads, or
+        0. Returns the new membership if an entry changes it."""
+        entries = self._to_apply
+        membership: Membership | None = None
+        while entries and budget > 0 and not self._hash_due and not self.is_unsure:
+            entry = entries[0]
+            if not self._levels.is_final and self._needs_higher_level(entry):
+                self.is_unsure = self.asks_level = True
+                break
+            budget -= ENTRY_COST + min(len(entry.data), ENTRY_COST_MAX)
+            if entry.kind == EntryKind.NORMAL and is_move(entry.data):
+                if wants_flush(entry.data) and self.is_dirty:
+                    self._wants_flush = True
+                    break
+                self.has_moved = True
+            del entries[0]
+            if entry.kind == EntryKind.NORMAL:
+                timer_rows = self.applier.timer_rows
+                self._apply_entry(entry, now_ms, out)
+                budget -= TIMER_ROW_COST * (self.applier.timer_rows - timer_rows)
+                out.answer_early()
+            elif entry.kind == EntryKind.NO_OP:
+                self.waiters.no_ops += entry.term == led_term
+            elif entry.kind != EntryKind.EMPTY:
+                membership = self._membership(entry)
+            elif entry.term == led_term:
+                self._leases.confirmed(now_ms, self.applier.sessions)
+            self.applied = entry.index
+        if self.opened is not None and self.opened.arrived:
+            self._start_leases(now_ms, led_term)
+        return membership
+
+    def _needs_higher_level(self, entry: Entry) -> bool:
+        """Whether an entry would be refused at the level that this node knows, which may be out of date."""
+        if entry.kind != EntryKind.NORMAL or entry.index <= self._sure_until or level_of_entry(entry.data):
+            return False
+        try:
+            return any(level_of_record(part) > self._levels.former for part in decode_entry(entry.data)[1])
+        except BadRecord:
+            return False  # Applying it says so.
+
+    @property
+    def last_taken(self) -> Index:
+        """The last entry that is known to be committed."""
+        return self._to_apply[-1].index if self._to_apply else self.applied
+
+    def level_is_sure(self, until: Index) -> None:
+        """Lets the entries up to that one be applied at the level that this node knows by now."""
+        self._sure_until = until
+        self.is_unsure = self.asks_level = False
+
+    def _start_leases(self, now_ms: int, led_term: Term) -> None:
+        """Starts the leases of sessions that came with slots from another group. A new leader starts all
+        leases by itself."""
+        if led_term:
+            for number, _, timeout_ms in self.applier.arrived:
+                self._leases.registered(now_ms, number, timeout_ms)
+            arrived = {session.number for session in self.applier.arrived}
+            for number in self.applier.closing:
+                if number in arrived:
+                    self._leases.closing(now_ms, number)
+        self.applier.arrived.clear()
+
+    def _membership(self, entry: Entry) -> Membership:
+        try:
+            if entry.kind == EntryKind.MEMBERSHIP:
+                return decode_membership(entry.data)
+        except BadMembership as error:
+            raise StoreDamaged(f"group {self._group}: entry {entry}: {error}") from error
+        raise StoreDamaged(f"group {self._group}: {entry} is of unknown kind {entry.kind}")
+
+    def _apply_entry(self, entry: Entry, now_ms: int, out: Outbox) -> None:
+        self.applied_bytes += len(entry.data)
+        out.counts.entries += 1
+        proposed = self.waiters.pop(entry.index)
+        if proposed is not None and proposed.term != entry.term:
+            self.lose(proposed.origins, out)
+            proposed = None
+        try:
+            applied = self.applier.apply(entry.data, None if proposed is None else proposed.records)
+        except BadRecord as error:
+            raise StoreDamaged(f"group {self._group}: entry {entry.index}: {error}") from error
+        if proposed is not None:
+            records, origins, answers = proposed.records, proposed.origins, applied.answers
+            if len(answers) != len(records):
+                raise InvariantViolation(f"{len(answers)} answers to {len(records)} records")
+            proposed.committed_us = self._committed_us
+            out.counts.applied(self._group, proposed, answers)
+            for at, answer in enumerate(answers):
+                record, origin = records[at], origins[at]
+                if answer is not None:
+                    out.answer(origin, answer)
+                elif isinstance(record, Command):
+                    self.waiters.add_deferred(self.applier.registration(record), record, origin)
+                if type(record) is not Command:
+                    self._applied_own(record, answer, now_ms)
+        if applied.deferred or applied.ended:
+            self._resolve(applied, out)
+        if self.applier.closed:
+            self._close(now_ms)
+        if applied.events:
+            self._events += applied.events
+        if applied.markers:
+            self._hash_due.extend(applied.markers)
+        if not applied.markers or proposed is None or len(proposed.records) > 1:
+            self.changes += 1
+
+    def _applied_own(self, record: Record, answer: bytes | None, now_ms: int) -> None:
+        if isinstance(record, Fire):
+            self.firing = False
+        elif isinstance(record, Register) and answer is not None and answer[0] == Code.OK:
+            self._leases.registered(now_ms, int.from_bytes(answer[1:9], "big"), record.timeout_ms)
+
+    def _close(self, now_ms: int) -> None:
+        for number in self.applier.closed:
+            self._leases.closing(now_ms, number)
+        self.applier.closed.clear()
+
+    def _resolve(self, applied: Applied, out: Outbox) -> None:
+        """Sends deferred replies, and answers the requests of sessions that ended."""
+        for number, slot, sequence, answer in applied.deferred:
+            for origin in self.waiters.pop_deferred(number, slot, sequence):
+                out.answer(origin, answer)
+        for number in applied.ended:
+            self._leases.ended(number)
+            for origin in self.waiters.pop_session(number):
+                out.answer(origin, _SESSION_LOST)
+
+    def take_events(self) -> list[tuple[bytes, bytes, bytes]]:
+        """Returns the events of watched partitions since the last call: target, event id and row of each."""
+        events, self._events = self._events, []
+        return events
+
+    def lose(self, origins: Sequence[Origin], out: Outbox) -> None:
+        """Answers that this replica cannot tell whether the requests took effect."""
+        for origin in origins:
+            out.answer(origin, _LOST)
+
+    # --- Writing state ------------------------------------------------------------------------------
+
+    @property
+    def must_flush(self) -> bool:
+        """Whether the state must be written before anything else is applied: for a state hash, or for slots
+        that move."""
+        return bool(self._hash_due) or self._wants_flush
+
+    def flush_soon(self) -> None:
+        """Asks for the state to be written in the group's next round."""
+        self._wants_flush = self.is_dirty
+
+    @property
+    def flushed_index(self) -> Index:
+        """The last entry whose effects are written."""
+        return self._flushed
+
+    @property
+    def is_dirty(self) -> bool:
+        """Whether some applied state is not written."""
+        return self.applied != self._flushed
+
+    def flush(self, batch: Batch, membership: Membership) -> None:
+        """Writes the applied state into ``batch``, with the applied index and the membership as of it. If the
+        last entries did not need the state, it may not be in memory, and has not changed."""
+        if self.opened is not None:
+            self.opened.flush(StateSink(batch, self._group, self._epoch))
+        batch.applied(self._group, self.applied, membership)
+        self._flushed = self.applied
+        self._wants_flush = False
+        self.flushed_bytes = self.applied_bytes
+
+    def discard(self) -> None:
+        """Drops waiting entries and unwritten state, because a snapshot replaces this replica's state."""
+        self._to_apply.clear()
+        self._hash_due.clear()
+        self._wants_flush = False
+        self._flushed = self.applied
+
+    # --- State hashes -------------------------------------------------------------------------------
+
+    def begin_hashes(self) -> None:
+        """Begins the hashes that are due, from the state that was just written."""
+        if self._hash_due:
+            snapshot = self._store.state_snapshot(self._group, self._epoch)
+            jobs = [HashJob(nonce, revision, snapshot) for nonce, revision in self._hash_due]
+            if any(job.is_paced for job in jobs):  # The leader has given up its former comparison.
+                self._hash_jobs = [job for job in self._hash_jobs if not job.is_paced]
+            self._hash_jobs.extend(jobs)
+            self._hash_due = []
+
+    def inherit(self, former: Applying) -> None:
+        """Takes over the unfinished hashes of the state that this one replaces."""
+        self._hash_jobs.extend(former._hash_jobs)
+        former._hash_jobs.clear()
+
+    def next_hash(self) -> HashJob | None:
+        """The hash to work on: one that somebody waits for, if there is any."""
+        for job in self._hash_jobs:
+            if not job.is_paced:
+                return job
+        return self._hash_jobs[0] if self._hash_jobs else None
+
+    def end_hash(self, job: HashJob) -> None:
+        """Forgets a hash that is complete."""
+        self._hash_jobs.remove(job)
+
+    @property
+    def is_hashing(self) -> bool:
+        """Whether a hash is under way that somebody waits for."""
+        return any(not job.is_paced for job in self._hash_jobs)
+
+
+class StateSink:
+    """Writes an applier's rows into a batch, under the group and its state epoch."""
+
+    __slots__ = ("_batch", "_epoch", "_group")
+
+    def __init__(self, batch: StateWrites, group: GroupId, epoch: int) -> None:
+        self._batch, self._group, self._epoch = batch, group, epoch
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Sets a row."""
+        self._batch.put_state(self._group, self._epoch, key, value)
+
+    def delete(self, key: bytes) -> None:
+        """Removes a row."""
+        self._batch.delete_state(self._group, self._epoch, key)
+
+    def write(self, prefix: bytes, rows: Mapping[bytes, bytes | None]) -> None:
+        """Sets rows, or removes those whose value is None, by their keys behind ``prefix``. The caller must
+        not change ``rows`` afterwards."""
+        self._batch.write_state(self._group, self._epoch, prefix, rows)
+
+    def drop(self, first: bytes, last: bytes) -> None:
+        """Removes the rows from ``first`` to ``last``, both included. Rows set after this stay."""
+        self._batch.drop_rows(self._group, self._epoch, first, last)
+
+
+class LogCut:
+    """Cuts one group's log behind its written state, but for a bounded tail.
+
+    With the tail, a follower that lags or was away for a moment catches up without a snapshot. A leader keeps
+    more than the tail, up to another bound, while a connected follower still needs it. A follower that is
+    being sent a snapshot needs the entries behind that, so that writes made meanwhile do not outrun the
+    snapshot.
+    """
+
+    __slots__ = ("_applying", "_group", "_log", "_sizes")
+
+    def __init__(self, group: GroupId, log: LogReader, applying: Applying) -> None:
+        self._group: Final = group
+        self._log: Final = log
+        self._applying: Final = applying
+        self._sizes: list[tuple[Index, int]] = []
+        """Written indexes, each with the bytes that had been applied by then."""
+
+    def cut(self, batch: Batch, settings: EngineSettings, needed: Index | None) -> None:
+        """Cuts what may go, in ``batch``, which may also contain the latest flush. ``needed`` is given on a
+        leader: the last entry that all connected followers have, or will have from a snapshot."""
+        written, total = self._applying.flushed_index, self._applying.flushed_bytes
+        sizes = self._sizes
+        if (not sizes or sizes[-1][0] != written) and len(sizes) < SIZES_MAX:
+            sizes.append((written, total))
+        index = max(written - settings.log_tail_entries, self._index_at(total - settings.log_tail_bytes))
+        if needed is not None and needed < index:
+            index = max(needed, self._index_at(total - settings.log_held_bytes))
+        if index < self._log.first_index() + min(CUT_MIN, settings.log_tail_entries):
+            return
+        while len(sizes) > 1 and sizes[1][0] <= index:
+            del sizes[0]
+        batch.cut_log(self._group, Index(index), self._log.term(Index(index)))
+
+    def _index_at(self, total: int) -> int:
+        """The latest written index by which at most ``total`` bytes had been applied; 0 if none is known."""
+        found = 0
+        for index, at in self._sizes:
+            if at > total:
+                break
+            found = index
+        return found

@@ -1,0 +1,175 @@
+"""Reads that need not be linearizable. Any voter answers them, leading or not.
+
+A sequential or causal query names a revision, and is answered once this replica has applied it. A stale query
+names the greatest age that its answer may have. For those a replica must prove how old its own state is. It
+asks the group's leader, which confirms with a ReadIndex round that it still leads, and returns its commit
+index. Once that index is applied here, the state is no older than the *beginning* of this exchange, however
+late the reply came. One exchange serves all queries that wait, and begins only when a query needs it.
+
+No query waits long, and none has a timer: each engine round checks those that wait. A query that cannot be
+answered in time is refused, so that the client turns to the leader or another replica.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.records import Query, Read, encode_answer
+from quorate.raftgroup.types import Index
+from quorate.shards.replica.interfaces.requests import Origin
+
+WAIT_MS: Final = 300
+"""The longest that a query waits."""
+ROUND_MS: Final = 100
+"""An exchange without a reply for so long is repeated."""
+ROUNDS_MAX: Final = 4
+"""Exchanges whose replies still count."""
+WAITING_MAX: Final = 8192
+UNPROVEN: Final = encode_answer(
+    Code.UNAVAILABLE, 0, b"the replica could not prove in time that its state is as fresh as requested"
+)
+AHEAD: Final = encode_answer(
+    Code.BAD_REQUEST, 0,
+    b"the position is ahead of the group: it comes from another cluster, or from before a restore",
+)
+DRIFT_DIVISOR: Final = 50
+"""Ages are overestimated by a 50th, for clocks that run slow."""
+
+
+class ReadDecision(Enum):
+    """What to do with a query."""
+
+    SERVE = "serve"
+    BEHIND = "behind"
+    """This replica has not applied the revision that the query names."""
+    UNPROVEN = "unproven"
+    """This replica cannot prove that its state is as fresh as the query needs."""
+
+
+class WaitingQuery(NamedTuple):
+    """A query, and when it arrived."""
+
+    origin: Origin
+    query: Query
+    arrived_ms: int
+
+
+class _ProvenState(NamedTuple):
+    began_ms: int
+    index: Index  # type: ignore[assignment]  # hides tuple.index, which is not needed
+    """The state is as fresh as ``began_ms`` once this index is applied."""
+
+
+class FollowerReads:
+    """The follower reads of one replica, and how fresh its state is known to be."""
+
+    __slots__ = ("_new", "_number", "_proofs", "_proven_ms", "_rounds", "_waiting",
+                 "has_left", "has_waiting", "patience")
+
+    def __init__(self) -> None:
+        self._new: list[tuple[Origin, Query]] = []
+        self._waiting: list[WaitingQuery] = []
+        self.has_waiting = False
+        """Whether any query waits."""
+        self.has_left = False
+        """Whether a query that could be answered was left for the next round."""
+        self.patience = 1.0
+        """The factor for both times in an exchange, whose two round trips grow with the election timeout."""
+        self._number = 0
+        self._rounds: dict[int, int] = {}
+        """When each exchange without a reply began, by number."""
+        self._proofs: list[_ProvenState] = []
+        """Replies whose index is not applied yet."""
+        self._proven_ms: int | None = None
+        """The state applied here is at least as fresh as at this time."""
+
+    def number_from(self, number: int) -> None:
+        """Sets the number of the first exchange. Each boot uses other numbers, so that a late reply to a
+        former boot is not taken for one to this boot."""
+        self._number = number
+
+    def add(self, origin: Origin, query: Query) -> bool:
+        """Takes a query that arrived in this engine round. False if too many wait."""
+        if len(self._new) + len(self._waiting) >= WAITING_MAX:
+            return False
+        self._new.append((origin, query))
+        self.has_waiting = True
+        return True
+
+    def clear(self) -> list[Origin]:
+        """Returns the origins of all queries that wait, and forgets them."""
+        origins = [one.origin for one in self._waiting] + [origin for origin, _ in self._new]
+        self._waiting, self._new = [], []
+        self.has_waiting = self.has_left = False
+        return origins
+
+    def put_back(self, one: WaitingQuery) -> None:
+        """Returns a query that :meth:`due` yielded and the caller did not answer. Call it before :meth:`due`
+        yields the next one."""
+        self._waiting.append(one)
+        self.has_left = True
+
+    def due(
+        self, now_ms: int, applied: Index, revision: int, *, leads: bool
+    ) -> Iterator[tuple[WaitingQuery, ReadDecision]]:
+        """Yields the queries that can be answered now, and those to refuse because they waited too long. A
+        leader gets a query that is ahead of its state at once, and answers it after a ReadIndex round
+        instead."""
+        self._take_proofs(applied)
+        self.has_left = False
+        waiting = [*self._waiting, *(WaitingQuery(origin, query, now_ms) for origin, query in self._new)]
+        self._new.clear()
+        self._waiting = []
+        for one in waiting:
+            query, wait_ms = one.query, WAIT_MS
+            if query.read == Read.STALE:
+                wait_ms = int(WAIT_MS * self.patience)
+                good, otherwise = self._is_fresh(one), ReadDecision.UNPROVEN
+            else:
+                good, otherwise = revision >= query.bound, ReadDecision.BEHIND
+            if good:
+                yield one, ReadDecision.SERVE
+            elif now_ms >= one.arrived_ms + wait_ms or (leads and otherwise is ReadDecision.BEHIND):
+                yield one, otherwise
+            else:
+                self._waiting.append(one)
+        self.has_waiting = bool(self._waiting)
+
+    def _is_fresh(self, one: WaitingQuery) -> bool:
+        if self._proven_ms is None:
+            return False
+        age_ms = one.arrived_ms - self._proven_ms
+        return age_ms + max(age_ms, 0) // DRIFT_DIVISOR <= one.query.bound
+
+    # --- Rounds -------------------------------------------------------------------------------------
+
+    def begin(self, now_ms: int) -> int | None:
+        """Begins an exchange with the leader if a query needs one. Returns its number, else None."""
+        rounds = self._rounds
+        if rounds and now_ms < rounds[self._number] + int(ROUND_MS * self.patience):
+            return None
+        if not any(one.query.read == Read.STALE for one in self._waiting):
+            return None
+        self._number = (self._number + 1) & 0xFFFF_FFFF_FFFF_FFFF
+        rounds[self._number] = now_ms
+        if len(rounds) > ROUNDS_MAX:
+            del rounds[next(iter(rounds))]
+        return self._number
+
+    def round_confirmed(self, number: int, index: Index) -> None:
+        """Takes the leader's reply: it still led when it was asked, and had committed entries up to
+        ``index``."""
+        began_ms = self._rounds.get(number)
+        if began_ms is not None:
+            for earlier in [known for known in self._rounds if self._rounds[known] <= began_ms]:
+                del self._rounds[earlier]
+            self._proofs = [*self._proofs[-ROUNDS_MAX:], _ProvenState(began_ms, index)]
+
+    def _take_proofs(self, applied: Index) -> None:
+        for proof in self._proofs:
+            if applied >= proof.index and (self._proven_ms is None or proof.began_ms > self._proven_ms):
+                self._proven_ms = proof.began_ms
+        self._proofs = [proof for proof in self._proofs if applied < proof.index]

@@ -1,0 +1,564 @@
+"""One replica on a node: its consensus, its state machine, and the requests that wait for either.
+
+The driver is synchronous, and the engine owns it. In a round it takes what arrived (``intake.submit``,
+:meth:`step`, :meth:`tick`), hands out what to write and send (:meth:`advance`), applies committed entries
+(:meth:`apply`) and answers reads (:meth:`serve`). Each request is answered exactly once, if only that its
+outcome is unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from typing import Final
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import (
+    FIXED_REVISIONS,
+    Expire,
+    Fire,
+    encode_expire,
+    encode_fire,
+    level_of_entry,
+)
+from quorate.raftgroup.membership import encode_membership, leave_joint
+from quorate.raftgroup.ordering import Ordering
+from quorate.raftgroup.types import (
+    Entry,
+    EntryKind,
+    Index,
+    LogReader,
+    Message,
+    MessageKind,
+    ReadState,
+    ReplicaId,
+    Role,
+    Term,
+)
+from quorate.shards.replica.group.applying import Applying, LogCut, StateOpener
+from quorate.shards.replica.group.follower_reads import FollowerReads
+from quorate.shards.replica.group.intake import Intake
+from quorate.shards.replica.group.leadership import Leadership
+from quorate.shards.replica.group.leases import LeaderLeases
+from quorate.shards.replica.group.proposals import UNCOMMITTED_LARGE_BYTES
+from quorate.shards.replica.group.reads import Reads
+from quorate.shards.replica.group.timers import (
+    OUTAGE_MS,
+    TIMERS_AT_FIRST,
+    LogTime,
+    TimerTurns,
+    Uptime,
+    last_log_time_ms,
+    last_timed,
+    next_timer_limit,
+)
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import NO_REPLY
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.store import Batch, StoredReplica, TimedGroups
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.wire import encode_read_reply
+
+GATHERED_COST_MAX: Final = 16 << 10
+"""A follower lets entries of this cost gather before it applies them: about two milliseconds of work."""
+
+
+class GroupDriver:
+    """A replica of one group, with its state machine and the requests that wait."""
+
+    def __init__(
+        self, node: NodeId, stored: StoredReplica, replica: Ordering, applier: Applier | None,
+        store: TimedGroups, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
+        turns: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
+    ) -> None:
+        """``applier``: None to open it with ``opener`` when it is needed.
+
+        ``former``: the driver whose state a snapshot has replaced; its waiting reads continue here.
+        ``turns`` and ``levels``: shared by the groups of a node, see :class:`TimerTurns`."""
+        self.group: Final[GroupId] = stored.identity.group
+        self.epoch: Final = stored.epoch
+        self.replica: Final = replica
+        self.leadership: Final = Leadership(replica, nodes)
+        self.leases: Final = LeaderLeases()
+        self.preferred_until_ms = 0
+        self.reads_need_sync = False
+        """See ``EngineSettings.shares_store``."""
+        self.applying: Final = Applying(stored, applier, self.leases, store, opener, levels)
+        if former is not None:
+            self.applying.inherit(former.applying)
+        self.reads: Final[Reads] = Reads(
+            self.group, node, replica, self.leadership, self.applying, self.leases,
+            FollowerReads() if former is None else former.reads.follower,
+        )
+        self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
+        self.is_halted = False
+        """Whether another driver has replaced this one, which then does nothing more."""
+        self.is_resting = False
+        """Whether the engine gives this group no ticks."""
+        self.wakes_ms: int | None = None
+        """When the engine looks whether a group at rest has something to expire; None: never."""
+        self.rests_since_ms = 0
+        self._node = node
+        self.log: Final[LogReader] = store.log(self.group)
+        self._written: Index = self.log.last_index()
+        self._log_time = LogTime()
+        self._uptime: Final = Uptime()
+        self._log_times: Final = store.log_times
+        self._last_timed: tuple[Term, Index] | None = None
+        """Term and index of the last entry in the log that carries a log time; None: it must be looked up."""
+        self._log_cut = LogCut(self.group, self.log, self.applying)
+        self._turns: Final = turns or TimerTurns()
+        self._levels: Final = levels or Levels()
+        self._timer_limit = TIMERS_AT_FIRST
+        """How many timers the next FIRE record may fire."""
+        self._has_due_timers = False
+        """Whether the last FIRE record left timers that had expired."""
+        self._is_fed = False
+        """Whether the last message brought a leader's entries, and no tick has passed since."""
+
+    # --- What arrives -------------------------------------------------------------------------------
+
+    @property
+    def applier(self) -> Applier:
+        """The group's state, which is opened from the store if it is not in memory."""
+        applier = self.applying.opened
+        return self.applying.applier if applier is None else applier
+
+    @property
+    def leads(self) -> bool:
+        """Whether this replica believes that it leads."""
+        return self.replica.role == Role.LEADER
+
+    @property
+    def queued(self) -> int:
+        """How many records wait to enter the log."""
+        return len(self.intake.proposals)
+
+    @property
+    def leader_node(self) -> NodeId | None:
+        """The node of the group's leader, as far as this replica knows."""
+        return self.leadership.node
+
+    @property
+    def applied_inherited(self) -> bool:
+        """Whether this replica leads, and has applied all entries of former leaders."""
+        return self.leadership.has_inherited(self.applying.applied)
+
+    def step(self, message: Message) -> bool:
+        """Takes another replica's message. Returns whether this round has something to do because of it."""
+        if self.is_halted:
+            return False
+        replica = self.replica
+        replica.step(message)
+        self._is_fed = message.kind == MessageKind.APPEND and len(message.entries) > 0
+        if message.kind == MessageKind.HEARTBEAT and message.term == replica.term:
+            self._log_time.heard(message.term, message.clock)
+        return replica.has_work or self.applying.may_apply
+
+    def tick(self, now_ms: int, number: int) -> None:
+        """Advances the replica's timeouts by one tick. The node numbers its ticks."""
+        if self.is_halted:
+            return
+        replica, self._is_fed = self.replica, False
+        if replica.role == Role.LEADER:
+            replica.clock = self._log_time.now_ms(now_ms) if self.leadership.term == replica.term else 0
+            if replica.membership.outgoing:  # A joint membership is left as soon as it has taken effect.
+                replica.propose(encode_membership(leave_joint(replica.membership)), EntryKind.MEMBERSHIP)
+        elif now_ms < self.preferred_until_ms and replica.role == Role.FOLLOWER and not replica.leader:
+            replica.campaign()
+        replica.tick(number)
+
+    def paused(self, now_ms: int, gap_ms: int) -> None:
+        """Handles a pause of the process, in which clients could not renew their leases."""
+        self.leases.paused(gap_ms)
+        if gap_ms >= OUTAGE_MS:
+            self._uptime.resumed(now_ms)
+
+    def peer_down(self, node: NodeId, present: Container[NodeId]) -> bool:
+        """Handles the loss of a connection. Returns whether this group has something to do because of it: one
+        at rest only if its leader was on that node, or too few of its replicas are ``present``."""
+        for replica, at in self.leadership.nodes.items():
+            if at == node:
+                self.replica.unreachable(replica)
+                self.replica.lost_contact(replica)
+                if replica == self.replica.leader:
+                    self.replica.leader_down()
+                    return True
+                return not self.is_resting or (self.leads and not self.may_rest(present))
+        return False
+
+    def tell_commit(self) -> None:
+        """Tells the other replicas at once what is committed, if this one leads."""
+        self.replica.tell_commit()
+
+    def peer_up(self, node: NodeId) -> bool:
+        """Handles a new connection. Returns whether this replica leads, and the group has one on that node,
+        which may not know this leader."""
+        if self.replica.role == Role.LEADER:
+            for replica, at in self.leadership.nodes.items():
+                if at == node:
+                    self.replica.unreachable(replica)
+                    return True
+        return False
+
+    def peer_silent(self, node: NodeId, present: Container[NodeId]) -> bool:
+        """Handles the silence of a node that is still connected. Returns whether this group must wake: its
+        leader was there, or too few of its replicas are ``present``. One that is awake has its own timeouts.
+        """
+        if not self.is_resting or not self.replica.has_leader:
+            return False
+        if self.leads:
+            return not self.may_rest(present)
+        if self.leadership.node != node:
+            return False
+        self.replica.leader_silent()
+        return True
+
+    def peer_heard(self, node: NodeId) -> bool:
+        """Handles a sign of life after such a silence. Returns whether this group must wake."""
+        if not self.leads:
+            return self.leadership.node == node and self.replica.leader_returned()
+        if self.is_resting:
+            for replica, at in self.leadership.nodes.items():
+                if at == node and not self.replica.is_at_rest(replica):
+                    self.replica.unreachable(replica)
+                    return True
+        return False
+
+    def halt(self) -> None:
+        """Stops this driver for good, because a snapshot replaces the replica's state."""
+        self.is_halted = self.reads.is_halted = True
+        self.applying.discard()
+
+    def close(self, out: Outbox) -> None:
+        """Stops this driver for good, because its replica is to be destroyed. Refuses all requests that wait.
+        """
+        self._leadership_lost(out)
+        self.reads.close(out)
+        self.halt()
+
+    # --- What to write and send ---------------------------------------------------------------------
+
+    def advance(self, now_ms: int, out: Outbox, batch: Batch, stalled: bool) -> SyncWait | None:
+        """Proposes the queued records, and hands out what consensus wants written and sent.
+
+        ``stalled``: the store holds back earlier writes, so nothing may be read from it.
+        """
+        if self.is_halted:
+            return None
+        replica = self.replica
+        if (replica.term if replica.role == Role.LEADER else 0) != self.leadership.term:
+            self._role_changed(now_ms, out)
+        if self.leadership.term:
+            holds_requests = bool(self.intake.held.slots)
+            self._uptime.check(now_ms, self.applying.applied, self._written, holds_requests=holds_requests)
+            if not stalled:
+                self._propose_expiries(now_ms)
+            if self.intake.has_expected_values and not stalled and self.applied_inherited:
+                self.intake.use_stored_values()
+            if self.intake.proposals and not self.intake.has_expected_values:
+                self.intake.proposals.enter(
+                    replica, self._log_time.now_ms(now_ms), self.applying.waiters, out.counts.round_us,
+                    self._levels.of_entries,
+                )
+            self.reads.linearizable.begin(replica)
+        ready = replica.ready()
+        if ready is None:
+            return None
+        for message in ready.messages:
+            self._send(message, out)
+        last = self._written if ready.entries else Index(0)
+        if ready.entries:
+            if self._levels.cluster < LEVEL:
+                self._hear_levels(ready.entries)
+            self._note_timed(ready.entries)
+            if self.leadership.term:
+                for entry in ready.entries:
+                    self.applying.waiters.written(entry.index, out.counts.round_us)
+            batch.append(self.group, ready.entries, last)
+            last = self._written = ready.entries[-1].index
+        if ready.hard_state is not None:
+            batch.hard_state(self.group, ready.hard_state)
+        if ready.committed:
+            self.applying.take(ready.committed, out.counts.round_us)
+        unproven: Sequence[ReadState] | None = None
+        if ready.reads:
+            if self.reads_need_sync:
+                unproven = ready.reads
+            else:
+                self._confirm(ready.reads, out)
+        for context in ready.lost_reads:
+            self.reads.refuse(self.reads.linearizable.lost(context), out)
+        if ready.must_sync or unproven is not None:
+            term = ready.entries[-1].term if ready.entries else Term(0)
+            return SyncWait(self, ready.messages_after_sync, term, last, unproven)
+        return None
+
+    def _confirm(self, reads: Sequence[ReadState], out: Outbox) -> None:
+        """Lets the reads of these ReadIndex rounds go on."""
+        for context, index in reads:
+            for proof in self.reads.linearizable.confirmed(context, index):
+                if proof.node == self._node:
+                    self.reads.follower.round_confirmed(proof.number, index)
+                else:
+                    out.peer(proof.node, Priority.LOG, encode_read_reply(self.group, proof.number, index))
+
+    def _note_timed(self, entries: Sequence[Entry]) -> None:
+        """Remembers the last of these entries that carries a log time."""
+        for at in range(len(entries) - 1, -1, -1):  # Compiled code calls reversed() through Python.
+            entry = entries[at]
+            if entry.kind == EntryKind.NORMAL:
+                self._last_timed = entry.term, entry.index
+                return
+        if self._last_timed is not None and entries[0].index <= self._last_timed[1]:  # They replace it.
+            self._last_timed = None
+
+    def note_time(self, now_ms: int) -> None:
+        """Notes the group's log time for the next start of this node. The store must have the whole log, as
+        it has when this replica has applied it. One that waits for a leader may have unwritten entries."""
+        if self.leadership.term:
+            time_ms = self._log_time.now_ms(now_ms)
+        else:
+            time_ms = self._log_time.heard_in(self.log.term(self._written) if self._written else Term(0))
+        if time_ms:
+            self._log_times.note(self.group, self._find_timed(), time_ms, now_ms)
+
+    def _find_timed(self) -> tuple[Term, Index]:
+        found = self._last_timed
+        if found is None or found[1] < self.log.first_index() - 1:  # It was cut from the log.
+            found = self._last_timed = last_timed(self.log, self._written)
+        return found
+
+    def _hear_levels(self, entries: Sequence[Entry]) -> None:
+        for entry in entries:
+            if entry.kind == EntryKind.NORMAL:
+                self._levels.heard(level_of_entry(entry.data))
+
+    def synced(self, wait: SyncWait, out: Outbox) -> bool:
+        """Handles the sync of a round that this group wrote in. Returns whether this round has something to
+        do because of it."""
+        if self.is_halted:
+            return False
+        for message in wait.messages:
+            self._send(message, out)
+        if wait.last:
+            self.replica.synced(wait.term, wait.last)
+            self.applying.waiters.synced(wait.last, out.counts.round_us)
+        if wait.reads is not None:
+            self._confirm(wait.reads, out)
+            return True
+        return self.replica.has_work
+
+    def _send(self, message: Message, out: Outbox) -> None:
+        node = self.leadership.nodes.get(message.receiver)
+        if node is not None:
+            out.raft(node, self.group, message)
+
+    def _propose_expiries(self, now_ms: int) -> None:
+        """Proposes records that fire expired timers and end expired sessions."""
+        applying = self.applying
+        deadline_ms = applying.deadline_ms
+        is_due = deadline_ms is not None and deadline_ms <= self._log_time.now_ms(now_ms)
+        if is_due and not applying.firing and (not self._has_due_timers or self._turns.ask(self.group)):
+            applying.firing = True
+            count = self._timer_limit | (FIXED_REVISIONS if self.applier.has_compared else 0)
+            has_grace = self._levels.of_entries >= LEVEL_OF_LARGE_KEY_SPACES
+            fire = Fire(count, now_ms - self._uptime.since_ms if has_grace else -1)
+            self.intake.proposals.add(encode_fire(fire), fire, NO_REPLY)
+        for number in self.leases.expired(now_ms) if self.leases.is_due(now_ms) else ():
+            session = self.applier.session(number)
+            if session is not None:
+                expire = Expire(session[1], number)
+                self.intake.proposals.add(encode_expire(expire), expire, NO_REPLY)
+
+    # --- Leadership ---------------------------------------------------------------------------------
+
+    def _role_changed(self, now_ms: int, out: Outbox) -> None:
+        if self.leadership.term:
+            out.counts.leaderships_lost += 1
+            self._leadership_lost(out)
+        replica = self.replica
+        if replica.role != Role.LEADER:
+            return
+        self.leadership.term = replica.term
+        out.counts.elected += 1
+        out.counts.won.add(self.group)
+        # The leader's own first entry is not written yet. All earlier ones are: its vote request waited for
+        # that.
+        previous = self.leadership.inherited = self._written
+        log_ms = max(
+            last_log_time_ms(self.log, previous, self.applying.applied, self.applier.log_time_ms),
+            self._log_times.log_time_ms(self.group, self._find_timed(), now_ms),
+        )
+        self._log_time.elected(now_ms, self.log.term(previous) if previous else Term(0), log_ms)
+        replica.clock = self._log_time.now_ms(now_ms)
+        self._uptime.resumed(now_ms)
+        self.leases.elected(now_ms, self.applier.sessions)
+        for number in self.applier.closing:
+            self.leases.closing(now_ms, number)
+        for move, frozen in self.applier.frozen.items():
+            self.intake.hold(move, frozen.slots, out)
+            self.applying.has_moved = True  # The engine looks at the move.
+        self.preferred_until_ms = 0
+
+    def _leadership_lost(self, out: Outbox) -> None:
+        self.intake.clear(out)
+        self.applying.lose(self.applying.waiters.clear(), out)
+        self.reads.clear(out)
+        self.leases.deposed()
+        self.applying.firing = self._has_due_timers = False
+        self.leadership.term = Term(0)
+
+    def transfer(self, node: NodeId) -> bool:
+        """Begins to transfer the leadership to a voter's node. False if this replica does not lead, if the
+        other one lacks too many entries, or while requests wait for slots that move: another leader would let
+        them wait for longer."""
+        return not self.intake.held.slots and self.leadership.transfer(node)
+
+    # --- Applying -----------------------------------------------------------------------------------
+
+    @property
+    def may_apply_later(self) -> bool:
+        """Whether committed entries may wait for more of them, until the next tick at most.
+
+        Applying many at once keeps their code in the processor's caches, and no client waits for a follower
+        unless it reads there. Any other message ends the wait: a leader that wants a follower to know the
+        commit index, or to take over, sends one. Group 0 never waits, since the whole node acts on its state.
+        """
+        return (
+            self._is_fed and self.applying.may_apply and self.applying.taken_cost < GATHERED_COST_MAX
+            and self.replica.role == Role.FOLLOWER and self.replica.leader != 0
+            and not self.reads.are_due and self.group != SYSTEM_GROUP
+        )
+
+    def has_more(self, now_ms: int) -> bool:
+        """Whether there is work left that no event will announce. One Ready hands out a bounded part, for
+        example."""
+        if self.replica.commit > self.applying.applied and not self.applying.is_unsure:
+            return True
+        if self.replica.role == Role.CANDIDATE and self.replica.has_ready:
+            return True  # A transfer's election has begun with the last applied entry, and needs its votes.
+        if self.reads.linearizable.freshness_checks:
+            return True
+        if self.intake.proposals.is_holding and self.replica.uncommitted_bytes < UNCOMMITTED_LARGE_BYTES:
+            return not self.intake.has_expected_values or self.applied_inherited
+        if self.reads.linearizable.is_serving or (self.reads.follower.has_left and not self.is_halted):
+            return True
+        if self.intake.has_expected_values and self.applied_inherited:
+            return True
+        if not self.leadership.term or self.applying.firing or self._turns.is_waiting(self.group):
+            return False
+        deadline_ms = self.applying.deadline_ms
+        return deadline_ms is not None and deadline_ms <= self._log_time.now_ms(now_ms)
+
+    def is_idle(self, now_ms: int) -> bool:
+        """Whether a tick may pass this group by, because a round would find nothing to do.
+
+        Most groups are idle at most ticks. A message, a client's request or a finished sync brings a group
+        into the next round by itself.
+        """
+        replica, applying, openings = self.replica, self.applying, self.intake.openings
+        return not (
+            self.intake.proposals or self.reads.linearizable.has_waiting or self.has_more(now_ms)
+            or replica.has_ready
+            or self.leadership.term != (replica.term if replica.role == Role.LEADER else 0)
+            or self.reads.follower.has_waiting or openings.parked or openings.lookups
+            or applying.has_deletions or applying.has_comparisons or applying.may_apply or applying.must_flush
+            or applying.asks_level or self.leases.is_due(now_ms)
+        )
+
+    def may_rest(self, present: Container[NodeId]) -> bool:
+        """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are up.
+        """
+        missing = [member for member, node in self.leadership.nodes.items() if node not in present]
+        return self.replica.may_rest(missing) and not self.is_halted
+
+    def rest(self, now_ms: int) -> None:
+        """Begins to rest: the engine gives this group no ticks."""
+        self.is_resting = True
+        self.rests_since_ms = now_ms
+        self._log_time.rests()
+        self.replica.trim_log_memory(0)
+
+    def wake(self, now_ms: int) -> None:
+        """Ends the rest."""
+        if self.is_resting:
+            self.is_resting = False
+            if self.leadership.term:
+                self.replica.clock = self._log_time.now_ms(now_ms)
+            else:
+                self._log_time.rested(now_ms - self.rests_since_ms)
+
+    def due_ms(self) -> int | None:
+        """When a timer or lease may expire, which only the leader looks after."""
+        if not self.leadership.term:
+            return None
+        due_ms, deadline_ms = self.leases.due_ms, self.applying.deadline_ms
+        if deadline_ms is not None:
+            at_ms = self._log_time.reached_ms(deadline_ms)
+            due_ms = at_ms if due_ms is None else min(due_ms, at_ms)
+        return due_ms
+
+    def apply(self, now_ms: int, out: Outbox, budget: int) -> bool:
+        """Applies committed entries, up to one that asks for a state hash, and about ``budget`` bytes of
+        commands. Returns whether one has changed the group's membership."""
+        was_firing = self.applying.firing
+        membership = self.applying.apply(now_ms, self.leadership.term, out, budget)
+        if was_firing and not self.applying.firing:
+            self._fired()
+        self.replica.applied_to(self.applying.applied)
+        if membership is None:
+            return False
+        self.replica.set_membership(membership)
+        return True
+
+    def _fired(self) -> None:
+        applier = self.applier
+        self._timer_limit = next_timer_limit(self._timer_limit, applier.fired, applier.fired_cost)
+        deadline_ms = applier.next_deadline_ms
+        self._has_due_timers = deadline_ms is not None and deadline_ms <= applier.log_time_ms
+
+    def flush(self, batch: Batch) -> None:
+        """Writes the applied state into ``batch``, with the applied index."""
+        self.applying.flush(batch, self.replica.membership)
+
+    def cut_log(self, batch: Batch, settings: EngineSettings, connected: Container[NodeId]) -> None:
+        """Cuts from the log, in ``batch``, the entries whose effects are written and that no connected
+        replica needs."""
+        if not self.is_halted:
+            others = [at for at, node in self.leadership.nodes.items() if node in connected]
+            unneeded = self.replica.unneeded_by(others) if self.leadership.term else None
+            self._log_cut.cut(batch, settings, unneeded)
+
+    def serve(self, now_ms: int, out: Outbox) -> None:
+        """Answers a bounded part of the reads that are due. The rest follows in later rounds."""
+        if self.reads.are_due:
+            log_time = self._log_time
+            leads = self.leadership.term == self.replica.term
+            self.reads.serve(now_ms, log_time.now_ms(now_ms) if leads else log_time.heard_ms, out)
+
+
+class SyncWait:
+    """What a group does after a round is synced: it sends these messages, and counts its own entries as
+    durable."""
+
+    __slots__ = ("driver", "last", "messages", "reads", "term")
+
+    def __init__(
+        self, driver: GroupDriver, messages: Sequence[Message], term: Term, last: Index,
+        reads: Sequence[ReadState] | None = None,
+    ) -> None:
+        self.driver: Final = driver
+        self.messages: Final = messages
+        self.term: Final = term
+        self.last: Final = last
+        """The last entry written in that round; 0 if it wrote none."""
+        self.reads = reads
+        """ReadIndex rounds that the sync confirms."""
+
+    def take_reads(self) -> SyncWait:
+        """Moves the reads to a wait of their own."""
+        reads, self.reads = self.reads, None
+        return SyncWait(self.driver, (), Term(0), Index(0), reads)

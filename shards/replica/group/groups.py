@@ -1,0 +1,26 @@
+"""The groups that have a replica on this node, and which of them have something to do."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.shards.replica.group.group_driver import GroupDriver
+
+
+class Groups:
+    """The replicas on a node, by group."""
+
+    __slots__ = ("active", "all", "awake")
+
+    def __init__(self) -> None:
+        self.all: Final[dict[GroupId, GroupDriver]] = {}
+        self.awake: Final[dict[GroupId, GroupDriver]] = {}
+        """Those that get ticks. The others rest, and what concerns one of them wakes it."""
+        self.active: dict[GroupId, GroupDriver] = {}
+        """Those that have something to do in this round, or in the next one if this round has passed them."""
+
+    def touch(self, driver: GroupDriver) -> None:
+        """Schedules a group for this round, or for the next one. Does nothing if its replica was replaced."""
+        if self.all.get(driver.group) is driver:
+            self.active[driver.group] = driver

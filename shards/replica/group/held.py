@@ -1,0 +1,82 @@
+"""Requests for slots that are moving to another group.
+
+From the moment that a leader proposes to freeze slots, requests for them wait here. Once the shard map shows
+the slots' new owner, they are answered ``WRONG_SLOT``, and the clients send them there. If the slots thaw
+instead, the group serves them, in the order in which they came.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.records import encode_answer
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.outbox import Outbox
+
+HELD_MAX: Final = 16384
+
+
+def drop_ended(
+    waiting: dict[int, deque[tuple[Origin, bytes]]], has_ended: Callable[[Origin], bool]
+) -> list[Origin]:
+    """Removes the requests whose callers have ended from several queues, and returns their origins."""
+    dropped = [origin for waited in waiting.values() for origin, _ in waited if has_ended(origin)]
+    if dropped:
+        for key, waited in list(waiting.items()):
+            waiting[key] = deque(one for one in waited if not has_ended(one[0]))
+    return dropped
+
+
+class HeldRequests:
+    """The requests that wait at one group's leader."""
+
+    __slots__ = ("_count", "_waiting", "slots")
+
+    def __init__(self) -> None:
+        self.slots: dict[int, int] = {}
+        """The slots whose requests wait, with the id of each slot's move. Do not change it."""
+        self._waiting: dict[int, deque[tuple[Origin, bytes]]] = {}
+        """By move."""
+        self._count = 0
+
+    @property
+    def moves(self) -> list[int]:
+        """The moves that requests wait for."""
+        return list(self._waiting)
+
+    def begin(self, move: int, slots: Iterable[int]) -> None:
+        """Holds the requests for these slots from now on."""
+        self._waiting.setdefault(move, deque())
+        for slot in slots:
+            self.slots[slot] = move
+
+    def hold(self, slot: int, origin: Origin, data: bytes, out: Outbox) -> None:
+        """Keeps a request for one of :attr:`slots`, or refuses it if too many wait already."""
+        if self._count >= HELD_MAX:
+            text = b"too many calls wait for slots that move"
+            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
+            return
+        self._waiting[self.slots[slot]].append((origin, data))
+        self._count += 1
+
+    def end(self, move: int) -> deque[tuple[Origin, bytes]]:
+        """Holds no more requests for a move, and returns those that waited, in the order they came."""
+        waited = self._waiting.pop(move, None)
+        if waited is None:
+            return deque()
+        self.slots = {slot: by for slot, by in self.slots.items() if by != move}
+        self._count -= len(waited)
+        return waited
+
+    def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
+        """Forgets the requests whose callers have ended, and returns their origins."""
+        dropped = drop_ended(self._waiting, has_ended)
+        self._count -= len(dropped)
+        return dropped
+
+    def clear(self) -> list[tuple[Origin, bytes]]:
+        """Returns and forgets all requests, when the leadership is lost."""
+        return [request for move in list(self._waiting) for request in self.end(move)]

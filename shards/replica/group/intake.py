@@ -1,0 +1,272 @@
+"""Requests on their way into a group's log, or to its reads.
+
+Some wait first: for a partition to open, or for slots that move to another group. Each request is answered
+exactly once, if only that its outcome is unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
+
+from quorate.primitives.errors import Code, with_hint
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, Revision, SlotId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import (
+    BadRecord,
+    Command,
+    CommandBatch,
+    Kind,
+    Open,
+    Query,
+    Read,
+    Record,
+    Register,
+    Type,
+    decode_batch,
+    decode_command,
+    decode_query,
+    decode_record,
+    encode_answer,
+    encode_open,
+    is_follower_read,
+)
+from quorate.shards.replica.group.admission import (
+    MACHINE_TYPE,
+    PartitionTable,
+    check_batch,
+    check_command,
+    check_machine,
+    check_query,
+    check_register,
+)
+from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.group.expected_values import ExpectedValues, must_compare
+from quorate.shards.replica.group.leadership import Leadership
+from quorate.shards.replica.group.opening import PartitionLookup
+from quorate.shards.replica.group.proposals import Proposals
+from quorate.shards.replica.group.reads import Reads
+from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.messages.outbox import Outbox
+
+
+class Intake:
+    """Takes the requests of one group."""
+
+    __slots__ = (
+        "_applying", "_group", "_leadership", "_node", "_reads", "has_expected_values", "held", "openings",
+        "proposals",
+    )
+
+    def __init__(
+        self, group: GroupId, node: NodeId, leadership: Leadership, applying: Applying, reads: Reads
+    ) -> None:
+        """``node``: the one that this replica is on."""
+        self._group: Final = group
+        self._node: Final = node
+        self._leadership: Final = leadership
+        self._applying: Final = applying
+        self._reads: Final = reads
+        self.openings: Final = reads.openings
+        self.held: Final = reads.held
+        self.proposals: Final = Proposals()
+        """Records that wait to enter the log."""
+        self.has_expected_values = False
+        """Whether one of them expects a value, which must be compared with the stored one first."""
+
+    @property
+    def _applier(self) -> Applier:
+        applier = self._applying.opened
+        return self._applying.applier if applier is None else applier
+
+    def submit(self, origin: Origin, data: bytes, out: Outbox, table: PartitionTable | None = None) -> None:
+        """Takes a record for the log, or a query, and refuses at once what cannot be served here. With
+        ``table``, which is given for clients' requests, the request is validated first."""
+        if not self._leadership.is_here and not is_follower_read(data):
+            out.answer(origin, self._leadership.refusal())
+            return
+        try:
+            kind = data[0] if data else 0
+            if kind == Kind.COMMAND:
+                self._submit_command(origin, data, decode_command(data), out, table)
+            elif kind == Kind.BATCH:
+                self._submit_command(origin, data, decode_batch(data), out, table)
+            elif kind == Kind.QUERY:
+                self._submit_query(origin, data, out, table)
+            else:
+                record = decode_record(data)
+                if table is not None and isinstance(record, Register):
+                    check_register(record)
+                self.propose(data, record, origin, out)
+        except BadRecord as error:
+            out.answer(origin, encode_answer(Code.BAD_REQUEST, 0, str(error).encode()))
+        except Refused as refused:
+            out.answer(origin, encode_answer(refused.code, 0, refused.text.encode(errors="replace")))
+
+    def _submit_command(
+        self, origin: Origin, data: bytes, command: Command | CommandBatch, out: Outbox,
+        table: PartitionTable | None,
+    ) -> None:
+        slot = command.slot
+        held = self.held.slots
+        if slot >= SLOTS or (not self._applier.owns(slot, command.epoch) and slot not in held):
+            out.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
+            return
+        if table is not None:
+            try:
+                if isinstance(command, Command):
+                    check_command(data, command, table)
+                else:
+                    check_batch(data, command, table)
+                if command.type == MACHINE_TYPE:
+                    running = self._applier.machine_version(slot, command.primitive, command.partition)
+                    check_machine(*running, table)
+            except Refused:
+                if not self._leadership.has_inherited(self._applying.applied):
+                    # It may be among the entries of a former leader.
+                    out.answer(origin, encode_answer(Code.LOST, 0))
+                    return
+                if not self._is_taken(command):
+                    raise
+        if held and slot in held:
+            self.held.hold(slot, origin, data, out)
+        elif self.openings.parked and slot in self.openings.parked:
+            self._park(origin, data, slot, out)
+        elif self.openings.are_needed(self._applier, command):
+            self._park(origin, data, slot, out)
+            self._look_up(command)
+        else:
+            self.has_expected_values = self.has_expected_values or must_compare(command)
+            self.propose(data, command, origin, out)
+
+    def _is_taken(self, command: Command | CommandBatch) -> bool:
+        """Whether these command numbers are in the log already. A command that this release refuses may have
+        been logged by an older one: then the group has its answer, and applying it again changes nothing."""
+        last = command.sequence if isinstance(command, Command) else command.sequence + len(command.args) - 1
+        return self._applier.is_taken(command, last)
+
+    def _submit_query(self, origin: Origin, data: bytes, out: Outbox, table: PartitionTable | None) -> None:
+        query = decode_query(data)
+        if query.read > Read.STALE:
+            raise BadRecord("a query with an unknown read level")
+        if query.type == Type.SYSTEM:
+            raise BadRecord("clients cannot query the system's state: request the map")
+        if table is not None:
+            check_query(data, query, table)
+        slot = query.slot
+        if not self._leadership.is_here:
+            self._reads.add_follower_read(origin, query, out)
+        elif slot in self.held.slots:
+            self.held.hold(slot, origin, data, out)
+        elif not self._applier.owns(slot, query.epoch):
+            out.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
+        elif self.openings.are_needed(self._applier, query):
+            self._park(origin, data, slot, out)
+            self._look_up(query)
+        elif query.read:
+            self._reads.add_follower_read(origin, query, out)
+        else:
+            self._reads.add(origin, query, out.counts.round_us)
+
+    def _look_up(self, asked: Command | CommandBatch | Query) -> None:
+        self.openings.ask(
+            PartitionLookup(asked.slot, asked.primitive, asked.partition, self._applier.revision)
+        )
+
+    def _park(self, origin: Origin, data: bytes, slot: int, out: Outbox) -> None:
+        if not self.openings.park(slot, origin, data):
+            text = b"too many calls wait for a partition to open"
+            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
+
+    def propose(self, data: bytes, record: Record, origin: Origin, out: Outbox) -> None:
+        """Queues a record for the next entry."""
+        if self.proposals.is_full:
+            text = with_hint(
+                "the group's queue of proposals is full", self.proposals.wait_ms(out.counts.round_us)
+            )
+            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text.encode()))
+        else:
+            self.proposals.add(data, record, origin)
+
+    def use_stored_values(self) -> None:
+        """Replaces the values that queued commands expect with the stored bytes where both are equal."""
+        comparing = ExpectedValues(self._applier)
+        self.proposals.replace([
+            (*comparing.prepare(data, record), origin) for data, record, origin in self.proposals
+        ])
+        self.has_expected_values = False
+
+    def hold(self, move: int, slots: Collection[int], out: Outbox) -> None:
+        """Lets new requests for these slots wait. Call it before proposing to freeze them, so that no command
+        follows that record in the log."""
+        self.held.begin(move, slots)
+        for slot in slots:
+            for origin, data in self.openings.release(slot):
+                self.held.hold(slot, origin, data, out)
+
+    def withdraw(self, has_ended: Callable[[Origin], bool], out: Outbox) -> None:
+        """Drops the requests that wait for a partition or a move, and whose callers have ended. None of them
+        was logged."""
+        if self.proposals:
+            self.proposals.withdraw(has_ended)
+        if self.openings.parked or self.held.slots:
+            answer = encode_answer(Code.LOST, 0)
+            for origin in (*self.openings.drop(has_ended), *self.held.drop(has_ended)):
+                out.answer(origin, answer)
+
+    def resume(self, move: int, out: Outbox) -> None:
+        """Takes the requests that waited for a move, in their order. If the slots are still frozen or have
+        left, they are refused, so that the clients ask for the new owner."""
+        for origin, data in self.held.end(move):
+            self.submit(origin, data, out)
+
+    def left(self, move: int, slots: Sequence[int], out: Outbox) -> None:
+        """Another group serves these slots now: sends all clients there that wait for anything in them."""
+        refusal = encode_answer(Code.WRONG_SLOT, 0)
+        for origin in self._applying.waiters.pop_slots(frozenset(slots)):
+            out.answer(origin, refusal)
+        self.resume(move, out)
+
+    def lookup_answered(self, slot: int, found: tuple[int, bytes] | None, out: Outbox) -> None:
+        """Takes the result of a lookup: the primitive's type and configuration, or None if there is no such
+        partition."""
+        lookup = self.openings.asking(slot)
+        if lookup is None:
+            return
+        if found is None:
+            self.openings.gone(lookup)
+            self.opened(slot, out)
+            return
+        type_, config = found
+        asked = Revision(lookup.asked)
+        record = Open(SlotId(slot), lookup.primitive, lookup.partition, type_, asked, config)
+        origin = Origin(self._node, NodePart.OPENINGS, self._group << 16 | slot)
+        self.propose(encode_open(record), record, origin, out)
+
+    def lookup_failed(self, slot: int, out: Outbox) -> None:
+        """Repeats a lookup that had no answer, or an opening whose outcome is unknown, up to a bound."""
+        if not self.openings.again(slot, self._applier.revision):
+            text = b"the group that owns the primitive's name does not answer"
+            refusal = encode_answer(Code.UNAVAILABLE, 0, text)
+            for origin, _ in self.openings.release(slot):
+                out.answer(origin, refusal)
+
+    def opened(self, slot: int, out: Outbox) -> None:
+        """Resumes the requests that waited, once the opening was applied, or refused because of a deletion.
+        """
+        waited = self.openings.release(slot)
+        while waited:
+            self.submit(*waited.popleft(), out)
+            if slot in self.openings.parked:  # The request needs another partition: the rest keeps waiting.
+                self.openings.park_again(slot, waited)
+                return
+
+    def clear(self, out: Outbox) -> None:
+        """Refuses everything that waits, since the leadership is lost."""
+        refusal = self._leadership.refusal()
+        for origin in self.proposals.clear():
+            out.answer(origin, refusal)
+        self.has_expected_values = False
+        for origin, _ in (*self.openings.clear(), *self.held.clear()):
+            out.answer(origin, refusal)

@@ -1,0 +1,150 @@
+"""Linearizable reads of one group, from arrival to answer.
+
+One ReadIndex round serves all reads that wait when it begins (thesis, section 6.4). Keepalives are served in
+the same way: a lease is confirmed from applied state, after a round that began when the keepalive had
+arrived.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
+from quorate.primitives.wire.records import Query
+from quorate.raftgroup.ordering import Ordering
+from quorate.raftgroup.types import Index
+from quorate.shards.replica.interfaces.requests import Origin
+
+OLD_FORM: Final = -1
+"""Stands for the map version in keepalives that have none: the client cannot follow slots that move."""
+
+
+class LeaseCheck(NamedTuple):
+    """A keepalive that asks for one session's lease to be confirmed."""
+
+    node: NodeId
+    connection: int
+    keepalive: int
+    session_id: bytes
+    number: int
+    slot: int = GROUP_SLOT
+    """``GROUP_SLOT`` for the registration with this number in the group. Otherwise for the one that came with
+    this slot from another group, and has the number there."""
+    map_version: int = OLD_FORM
+    """The version of the client's shard map."""
+
+    @property
+    def follows(self) -> bool:
+        """Whether the client can follow slots that move."""
+        return self.map_version != OLD_FORM
+
+
+class FreshnessCheck(NamedTuple):
+    """Another replica's question about the group's commit index, see ``follower_reads``."""
+
+    node: NodeId
+    number: int
+    """The number of the exchange, which the reply repeats."""
+
+
+class StateCheck(NamedTuple):
+    """A question of a part of this node: when has the state here everything that was acknowledged by now?"""
+
+    origin: Origin
+
+
+PendingRead = tuple[Origin, Query, int] | LeaseCheck | StateCheck
+"""A query with its origin and the time at which it arrived, in µs, a keepalive, or a part of this node that
+reads the state by itself."""
+_NO_PROOFS: Final[list[FreshnessCheck]] = []
+
+
+class LinearizableReads:
+    """The reads that wait at a leader."""
+
+    __slots__ = ("_asking", "_proofs", "_rounds", "_serving", "freshness_checks")
+
+    def __init__(self) -> None:
+        self._asking: list[PendingRead] = []
+        self.freshness_checks: list[FreshnessCheck] = []
+        """Other replicas' questions that wait for the next round."""
+        self._proofs: dict[int, list[FreshnessCheck]] = {}
+        """By the context of their round."""
+        self._rounds: dict[int, list[PendingRead]] = {}
+        self._serving: list[tuple[Index, list[PendingRead]]] = []
+
+    def add(self, asked: PendingRead) -> None:
+        """Takes a read, which joins the next round."""
+        self._asking.append(asked)
+
+    def check_freshness(self, proof: FreshnessCheck) -> None:
+        """Takes another replica's question, which joins the next round."""
+        self.freshness_checks.append(proof)
+
+    @property
+    def has_waiting(self) -> bool:
+        """Whether any read or question waits."""
+        return bool(self._asking or self.freshness_checks or self._rounds or self._proofs or self._serving)
+
+    def begin(self, replica: Ordering) -> None:
+        """Adds everything that waits to the next ReadIndex round of ``replica``, which leads."""
+        if self._asking:
+            context = replica.read()
+            if context is not None:
+                self._rounds.setdefault(context, []).extend(self._asking)
+                self._asking = []
+        if self.freshness_checks:
+            context = replica.read()
+            if context is not None:
+                self._proofs.setdefault(context, []).extend(self.freshness_checks)
+                self.freshness_checks = []
+
+    def confirmed(self, context: int, index: Index) -> list[FreshnessCheck]:
+        """Handles a round that a quorum confirmed, and with it each earlier one. Returns the other replicas'
+        questions that ``index`` answers."""
+        for earlier in [known for known in self._rounds if known <= context]:
+            self._serving.append((index, self._rounds.pop(earlier)))
+        if not self._proofs:
+            return _NO_PROOFS
+        return [
+            proof for earlier in [known for known in self._proofs if known <= context]
+            for proof in self._proofs.pop(earlier)
+        ]
+
+    def lost(self, context: int) -> list[PendingRead]:
+        """Returns the reads of a round that will not be confirmed. Other replicas repeat their questions by
+        themselves."""
+        self._proofs.pop(context, None)
+        return self._rounds.pop(context, [])
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether a confirmed read waits for entries to be applied."""
+        return bool(self._serving)
+
+    def due(self, applied: Index) -> list[PendingRead]:
+        """Returns the reads that can be answered once everything up to ``applied`` is applied."""
+        serving = self._serving
+        found: list[PendingRead] = []
+        while serving and serving[0][0] <= applied:
+            found.extend(serving.pop(0)[1])
+        return found
+
+    def put_back(self, reads: list[PendingRead]) -> None:
+        """Returns reads that :meth:`due` gave and the caller did not answer. They come first in the next
+        engine round."""
+        self._serving.insert(0, (Index(0), reads))
+
+    def clear(self) -> list[PendingRead]:
+        """Returns and forgets all reads, when the leadership is lost."""
+        found = [*self._asking]
+        for reads in self._rounds.values():
+            found.extend(reads)
+        for _, reads in self._serving:
+            found.extend(reads)
+        self._asking = []
+        self.freshness_checks = []
+        self._proofs.clear()
+        self._rounds.clear()
+        self._serving.clear()
+        return found

@@ -1,0 +1,131 @@
+"""Partitions that a group opens on first use, and the requests that wait for it.
+
+When a request names a partition that the group does not know, the leader looks up the primitive in the group
+that owns its name, with a linearizable read. Then it logs an OPEN record with the revision that it had at the
+lookup. The record is refused if a deletion was logged in between. Until then all requests for the slot wait,
+so that each session's commands stay in order.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.wire.ids import SLOTS, PrimitiveId
+from quorate.primitives.wire.records import Command, CommandBatch, Query, Type
+from quorate.shards.replica.group.held import drop_ended
+from quorate.shards.replica.interfaces.requests import Origin
+
+GONE_KEPT_MAX: Final = 1024
+ATTEMPTS_MAX: Final = 60
+"""Attempts for one lookup, a tick apart: about three seconds."""
+PARKED_MAX: Final = 8192
+
+
+class PartitionLookup(NamedTuple):
+    """A lookup of the primitive that a slot's next request is for."""
+
+    slot: int
+    primitive: PrimitiveId
+    partition: int
+    asked: int
+    """This group's revision at the lookup."""
+
+
+class Openings:
+    """The partitions that one group is about to open, while this replica leads it."""
+
+    __slots__ = ("_asking", "_attempts", "_gone", "_parked", "_parked_count", "lookups")
+
+    def __init__(self) -> None:
+        self._parked: dict[int, deque[tuple[Origin, bytes]]] = {}
+        self._asking: dict[int, PartitionLookup] = {}
+        self._attempts: dict[int, int] = {}
+        self._gone: dict[tuple[int, PrimitiveId, int], None] = {}
+        """Partitions known to be deleted, by slot, primitive and partition."""
+        self._parked_count = 0
+        self.lookups: list[PartitionLookup] = []
+        """Lookups for the engine to send."""
+
+    @property
+    def parked(self) -> dict[int, deque[tuple[Origin, bytes]]]:
+        """Waiting requests, by slot. Do not change it."""
+        return self._parked
+
+    def is_gone(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
+        """Whether a lookup has shown that the partition was deleted, or does not belong in ``slot``. Neither
+        can change."""
+        return (slot, primitive, partition) in self._gone or primitive.slot >= SLOTS
+
+    def are_needed(self, applier: Applier, asked: Command | CommandBatch | Query) -> bool:
+        """Whether a request is for a partition that is not open here, and not known to be deleted."""
+        if asked.type <= Type.SYSTEM or applier.knows(asked.slot, asked.primitive, asked.partition):
+            return False
+        return not self.is_gone(asked.slot, asked.primitive, asked.partition)
+
+    def park(self, slot: int, origin: Origin, data: bytes) -> bool:
+        """Keeps a request until its slot's partition is open. False if too many wait already."""
+        if self._parked_count >= PARKED_MAX:
+            return False
+        self._parked.setdefault(slot, deque()).append((origin, data))
+        self._parked_count += 1
+        return True
+
+    def park_again(self, slot: int, waited: deque[tuple[Origin, bytes]]) -> None:
+        """Returns requests that :meth:`release` gave, behind those that wait for the slot by now."""
+        self._parked[slot].extend(waited)
+        self._parked_count += len(waited)
+
+    def ask(self, lookup: PartitionLookup) -> None:
+        """Begins a lookup for a slot, unless one is under way."""
+        if lookup.slot not in self._asking:
+            self._asking[lookup.slot] = lookup
+            self._attempts[lookup.slot] = 0
+            self.lookups.append(lookup)
+
+    def asking(self, slot: int) -> PartitionLookup | None:
+        """The lookup under way for ``slot``."""
+        return self._asking.get(slot)
+
+    def again(self, slot: int, asked: int) -> bool:
+        """Repeats a lookup without an answer, with the present revision ``asked``. False after too many
+        attempts."""
+        lookup = self._asking.get(slot)
+        if lookup is None:
+            return True
+        self._attempts[slot] += 1
+        if self._attempts[slot] > ATTEMPTS_MAX:
+            return False
+        lookup = lookup._replace(asked=asked)
+        self._asking[slot] = lookup
+        self.lookups.append(lookup)
+        return True
+
+    def gone(self, lookup: PartitionLookup) -> None:
+        """Remembers that the partition was deleted, or does not exist."""
+        if len(self._gone) >= GONE_KEPT_MAX:
+            del self._gone[next(iter(self._gone))]
+        self._gone[lookup.slot, lookup.primitive, lookup.partition] = None
+
+    def release(self, slot: int) -> deque[tuple[Origin, bytes]]:
+        """Ends the lookup for a slot, and returns the requests that waited, in the order they came."""
+        self._asking.pop(slot, None)
+        self._attempts.pop(slot, None)
+        waited = self._parked.pop(slot, None) or deque()
+        self._parked_count -= len(waited)
+        return waited
+
+    def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
+        """Forgets the requests whose callers have ended, and returns their origins."""
+        dropped = drop_ended(self._parked, has_ended)
+        self._parked_count -= len(dropped)
+        return dropped
+
+    def clear(self) -> list[tuple[Origin, bytes]]:
+        """Returns and forgets all requests, when the leadership is lost."""
+        waited = [item for slot in list(self._parked) for item in self.release(slot)]
+        self._asking.clear()
+        self.lookups.clear()
+        return waited

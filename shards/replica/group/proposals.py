@@ -1,0 +1,332 @@
+"""Records that a leader proposes, and the requests that wait for their answers.
+
+A record first waits in the queue, then becomes part of an entry. Each request is answered exactly once. The
+requests of an entry are kept by its index and matched by its term: if another entry is committed at that
+index, or the leadership is lost, the outcome of their records is unknown (``LOST``), not a failure.
+
+An entry waits for all earlier ones, however slow the links are. So while much is uncommitted, large commands
+stay in the queue, and small ones of other clients enter the log before them.
+
+A command with a deferred reply, such as a lock that must wait, is kept by its session's number, its slot and
+its sequence. A client that repeats such a command over another connection or node no longer knows the first
+copy, and copies may arrive in any order: a node that was paused may forward an old one only now. So the reply
+goes to every route by which a copy came, and to the last copy of each.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Container, Iterator
+from typing import Final
+
+from quorate.primitives.wire.records import (
+    Command,
+    CommandBatch,
+    EndSession,
+    Move,
+    Record,
+    Register,
+    Type,
+    encode_entry,
+)
+from quorate.raftgroup.ordering import Ordering
+from quorate.raftgroup.types import Index
+from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
+
+ENTRY_BYTES_MAX: Final = 1 << 20
+"""Bytes of records in one entry. One record always fits."""
+ENTRY_COMMANDS_MAX: Final = 64
+"""Commands in one entry. A node can send answers between two entries, so small entries are answered sooner.
+"""
+PROPOSALS_MAX: Final = 16384
+PROPOSAL_BYTES_MAX: Final = 64 << 20
+LARGE_BYTES: Final = 8 << 10
+UNCOMMITTED_LARGE_BYTES: Final = 2 << 20
+"""While so much is uncommitted, records of ``LARGE_BYTES`` or more stay in the queue."""
+_HELD_MAX: Final = 1024
+"""A longer queue enters the log in order, because each round would have to search it."""
+WAIT_MS_MIN: Final = 50
+WAIT_MS_MAX: Final = 2000
+"""Clients that find the queue full are told to wait at least and at most so long."""
+ROUTES_MAX: Final = 16
+"""Routes remembered for one deferred reply; beyond it, the oldest is forgotten."""
+
+Proposal = tuple[bytes, Record, Origin]
+"""A record, encoded and decoded, and the request to answer."""
+
+
+class Waiters:
+    """The requests of one group that wait for an entry, or for a deferred reply."""
+
+    __slots__ = ("_attending", "_deferred", "_entries", "_synced", "no_ops")
+
+    def __init__(self) -> None:
+        self._entries: dict[Index, ProposedEntry] = {}
+        self._deferred: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
+        self._attending: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
+        """Likewise the ATTENDs of holders. They do not count as calls that wait."""
+        self._synced = Index(0)
+        """The last entry that this node is known to have on disk."""
+        self.no_ops = 0
+        """Applied no-ops of this leader's term. The indexes of proposals do not count them."""
+
+    def add(self, index: Index, entry: ProposedEntry) -> None:
+        """Remembers the requests of the entry proposed at ``index``."""
+        self._entries[index] = entry
+
+    def written(self, index: Index, now_us: int) -> None:
+        """Notes when an entry entered this node's log."""
+        entry = self._entries.get(Index(index - self.no_ops))
+        if entry is not None:
+            entry.written_us = now_us
+
+    def synced(self, last: Index, now_us: int) -> None:
+        """Notes when this node had the entries up to ``last`` on disk."""
+        index = last = Index(last - self.no_ops)
+        while index > self._synced:
+            entry = self._entries.get(index)
+            if entry is None:
+                break
+            entry.synced_us = now_us
+            index = Index(index - 1)
+        self._synced = last
+
+    def pop(self, index: Index) -> ProposedEntry | None:
+        """Returns what was proposed at ``index``, where a committed entry is about to be applied."""
+        return self._entries.pop(Index(index - self.no_ops), None)
+
+    def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
+        """Remembers a command that was applied and will be answered later. ``number`` is that of its
+        registration in this group. A retry replaces the request that came over the same connection."""
+        kind = self._attending if command.type == Type.SESSION else self._deferred
+        waiting = kind.setdefault(number, {})
+        key = command.slot, command.sequence
+        route = origin[:2]
+        others = [other for other in waiting.get(key, ()) if other[:2] != route]
+        waiting[key] = (*others[1 - ROUTES_MAX :], origin)
+
+    def places(self) -> Iterator[tuple[int, int]]:
+        """Yields the session's number and the slot of each command that waits for a deferred reply."""
+        for number, waiting in self._deferred.items():
+            for slot, _ in waiting:
+                yield number, slot
+
+    def calls(self) -> Iterator[tuple[int, int, int]]:
+        """Yields the session's number, the slot and the sequence of each of these commands."""
+        for number, waiting in self._deferred.items():
+            for slot, sequence in waiting:
+                yield number, slot, sequence
+
+    @property
+    def deferred(self) -> int:
+        """How many commands wait for a deferred reply."""
+        return sum(len(waiting) for waiting in self._deferred.values())
+
+    def pop_deferred(self, number: int, slot: int, sequence: int) -> tuple[Origin, ...]:
+        """Returns the requests that a deferred reply goes to."""
+        for kind in (self._deferred, self._attending):
+            waiting = kind.get(number)
+            if waiting is not None and (slot, sequence) in waiting:
+                origins = waiting.pop((slot, sequence))
+                if not waiting:
+                    del kind[number]
+                return origins
+        return ()
+
+    def pop_session(self, number: int) -> Iterator[Origin]:
+        """Yields the requests of an ended session that waited for deferred replies."""
+        for kind in (self._deferred, self._attending):
+            for origins in kind.pop(number, {}).values():
+                yield from origins
+
+    def pop_slots(self, slots: Container[int]) -> list[Origin]:
+        """Returns and forgets the requests that wait for deferred replies in these slots, which have left the
+        group."""
+        found: list[Origin] = []
+        for kind in (self._deferred, self._attending):
+            for number, waiting in list(kind.items()):
+                for key in [key for key in waiting if key[0] in slots]:
+                    found.extend(waiting.pop(key))
+                if not waiting:
+                    del kind[number]
+        return found
+
+    def clear(self) -> list[Origin]:
+        """Returns and forgets all requests, when the leadership is lost."""
+        found = [origin for entry in self._entries.values() for origin in entry.origins]
+        for number in [*self._deferred, *self._attending]:
+            found.extend(self.pop_session(number))
+        self._entries.clear()
+        self._synced = Index(0)
+        self.no_ops = 0
+        return found
+
+
+class Proposals:
+    """A bounded queue of records, which become entries in batches."""
+
+    __slots__ = ("_arrivals", "_bytes", "_dated", "_keeps_order", "_queue", "is_holding")
+
+    def __init__(self) -> None:
+        self._queue: list[Proposal] = []
+        self._bytes = 0
+        self._arrivals: deque[tuple[int, int]] = deque()
+        """When records arrived that have stayed in the queue: their number, and the time in µs."""
+        self._dated = 0
+        """How many records ``_arrivals`` covers, from the first one on."""
+        self._keeps_order = False
+        self.is_holding = False
+        """Whether large records wait until less is uncommitted."""
+
+    def __len__(self) -> int:
+        return len(self._queue)
+
+    def __iter__(self) -> Iterator[Proposal]:
+        return iter(self._queue)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether clients' records must be refused. The leader may still add its own."""
+        return len(self._queue) >= PROPOSALS_MAX or self._bytes >= PROPOSAL_BYTES_MAX
+
+    def wait_ms(self, now_us: int) -> int:
+        """About how long a full queue takes to empty: as long as its first record has been waiting."""
+        waited_ms = (now_us - self._arrivals[0][1]) // 1000 if self._arrivals else 0
+        return min(max(waited_ms, WAIT_MS_MIN), WAIT_MS_MAX)
+
+    def add(self, data: bytes, record: Record, origin: Origin) -> None:
+        """Appends a record to the queue."""
+        self._queue.append((data, record, origin))
+        self._bytes += len(data)
+
+    def replace(self, prepared: list[Proposal]) -> None:
+        """Replaces each queued record by another form of it."""
+        self._queue = prepared
+        self._bytes = sum(len(data) for data, _, _ in prepared)
+
+    def withdraw(self, has_ended: Callable[[Origin], bool]) -> None:
+        """Lets no record overtake those of callers that have ended. A user who has lost a right must not
+        overwrite what others write afterwards."""
+        if any(has_ended(origin) for _, _, origin in self._queue):
+            self._keeps_order = True
+
+    def enter(
+        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int = 0, level: int = 0
+    ) -> None:
+        """Proposes as many entries as ``replica`` takes, and hands their requests to ``waiters``. ``now_us``:
+        when the records arrived that are new since the last call. ``level``: that of the entries, or 0."""
+        queue = self._queue
+        self.is_holding = False
+        if self._dated and len(queue) > self._dated:
+            if self._holds(replica):
+                self._overtake(replica, log_time_ms, waiters, now_us, level)
+            self._date(now_us)
+        while queue:
+            if self._bytes >= LARGE_BYTES and self._holds(replica):
+                if not self._dated:
+                    self._overtake(replica, log_time_ms, waiters, now_us, level)
+                    self._date(now_us)
+                self.is_holding = bool(queue)
+                return
+            size = count = commands = 0
+            for data, record, _ in queue:
+                if type(record) is Move:  # It needs an entry of its own.
+                    commands = ENTRY_COMMANDS_MAX
+                commands += len(record.bodies) if type(record) is CommandBatch else 1
+                if count and (commands > ENTRY_COMMANDS_MAX or size + len(data) > ENTRY_BYTES_MAX):
+                    break
+                size += len(data)
+                count += 1
+            datas: list[bytes] = []
+            records: list[Record] = []
+            origins: list[Origin] = []
+            for at in range(count):
+                data, record, origin = queue[at]
+                datas.append(data)
+                records.append(record)
+                origins.append(origin)
+            index = replica.propose(encode_entry(log_time_ms, datas, level))
+            if index is None:  # Too much is uncommitted: the records stay in the queue.
+                if not self._dated:
+                    self._date(now_us)
+                return
+            del queue[:count]
+            self._bytes -= size
+            arrived_us = self._take_arrival(count) if self._dated else now_us
+            waiters.add(index, ProposedEntry(replica.term, records, origins, arrived_us, now_us))
+        self._keeps_order = False
+
+    def _holds(self, replica: Ordering) -> bool:
+        """Whether large records stay in the queue. A record of the cluster itself, such as the end of a lease
+        or a step of a move, must neither wait nor overtake. So it takes all earlier ones into the log."""
+        if replica.uncommitted_bytes < UNCOMMITTED_LARGE_BYTES:
+            return False
+        if self._keeps_order or len(self._queue) > _HELD_MAX:
+            return False
+        return all(origin.connection >= 0 and _session_of(record) for _, record, origin in self._queue)
+
+    def _overtake(
+        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int, level: int
+    ) -> None:
+        """Proposes the new small records whose connections and sessions have no earlier one in the queue."""
+        queue = self._queue
+        while True:
+            blocked: set[object] = set()
+            chosen: list[int] = []
+            commands = 0
+            for at, (data, record, origin) in enumerate(queue):
+                route, session = (origin.node, origin.connection), _session_of(record)
+                if at < self._dated or len(data) >= LARGE_BYTES or route in blocked or session in blocked:
+                    blocked.add(route)
+                    blocked.add(session)
+                    continue
+                commands += len(record.bodies) if type(record) is CommandBatch else 1
+                if chosen and commands > ENTRY_COMMANDS_MAX:
+                    break
+                chosen.append(at)
+            if not chosen:
+                return
+            index = replica.propose(encode_entry(log_time_ms, [queue[at][0] for at in chosen], level))
+            if index is None:
+                return
+            records, origins = [queue[at][1] for at in chosen], [queue[at][2] for at in chosen]
+            waiters.add(index, ProposedEntry(replica.term, records, origins, now_us, now_us))
+            for at in chosen[::-1]:
+                self._bytes -= len(queue.pop(at)[0])
+
+    def _date(self, now_us: int) -> None:
+        """Notes when the newest records arrived."""
+        if len(self._queue) > self._dated:
+            self._arrivals.append((len(self._queue) - self._dated, now_us))
+            self._dated = len(self._queue)
+
+    def _take_arrival(self, count: int) -> int:
+        """Forgets when the first ``count`` records arrived, and returns the time of the first one."""
+        arrivals = self._arrivals
+        first_us = arrivals[0][1]
+        self._dated -= count
+        while count:
+            number, at_us = arrivals.popleft()
+            if number > count:
+                arrivals.appendleft((number - count, at_us))
+                break
+            count -= number
+        return first_us
+
+    def clear(self) -> list[Origin]:
+        """Empties the queue, and returns the requests that were in it."""
+        origins = [origin for _, _, origin in self._queue]
+        self._queue.clear()
+        self._arrivals.clear()
+        self._bytes = self._dated = 0
+        self._keeps_order = self.is_holding = False
+        return origins
+
+
+def _session_of(record: Record) -> bytes:
+    """The session id in a client's record; empty for other records."""
+    if type(record) is Command or type(record) is CommandBatch:
+        return record.session_id
+    if type(record) is Register or type(record) is EndSession:
+        return record.session_id
+    return b""

@@ -1,0 +1,239 @@
+"""Answers the reads of a group: linearizable ones at its leader, others at any replica, and keepalives."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.records import Query, encode_answer, encode_query
+from quorate.raftgroup.ordering import Ordering
+from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.group.follower_reads import AHEAD, UNPROVEN, FollowerReads, ReadDecision
+from quorate.shards.replica.group.held import HeldRequests
+from quorate.shards.replica.group.leadership import Leadership
+from quorate.shards.replica.group.leases import LeaderLeases
+from quorate.shards.replica.group.linearizable_reads import (
+    FreshnessCheck,
+    LeaseCheck,
+    LinearizableReads,
+    PendingRead,
+    StateCheck,
+)
+from quorate.shards.replica.group.opening import Openings
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.wire import encode_read_ask
+
+ANSWER_BYTES_A_ROUND: Final = 1 << 20
+"""Bytes of answers to reads. The rest waits for the next round: a leader must be heard, and answers take
+memory."""
+READ_COST_BYTES: Final = 2048
+"""What a read counts for besides its answer."""
+
+
+class Reads:
+    """The reads of one replica."""
+
+    __slots__ = (
+        "_applying", "_group", "_leadership", "_leases", "_listings", "_node", "_replica", "follower",
+        "held", "is_halted", "linearizable", "openings",
+    )
+
+    def __init__(
+        self, group: GroupId, node: NodeId, replica: Ordering, leadership: Leadership, applying: Applying,
+        leases: LeaderLeases, follower: FollowerReads,
+    ) -> None:
+        """``node``: the one that this replica is on."""
+        self._group: Final = group
+        self._node: Final = node
+        self._replica: Final = replica
+        self._leadership: Final = leadership
+        self._applying: Final = applying
+        self._leases: Final = leases
+        self.follower: Final[FollowerReads] = follower
+        """Those that any replica may answer."""
+        self.linearizable: Final = LinearizableReads()
+        self._listings: list[PendingRead] = []
+        """Queries for the names of the whole group. They wait while some of its slots are frozen, whose new
+        owner may have deleted names already."""
+        self.openings: Final = Openings()
+        """The partitions that open."""
+        self.held: Final = HeldRequests()
+        """Requests for slots that move."""
+        self.is_halted = False
+        """Whether another driver has replaced this one, which then answers no reads of followers."""
+
+    @property
+    def _applier(self) -> Applier:
+        applier = self._applying.opened
+        return self._applying.applier if applier is None else applier
+
+    def add(self, origin: Origin, query: Query, arrived_us: int) -> None:
+        """Takes a linearizable read."""
+        self.linearizable.add((origin, query, arrived_us))
+
+    def add_follower_read(self, origin: Origin, query: Query, out: Outbox) -> None:
+        """Takes a query that any voter may answer. A learner refuses, since it may not have the state yet,
+        and so does a replica that was removed."""
+        is_voter = self._replica.is_voter
+        if not is_voter or self.is_halted or not self.follower.add(origin, query):
+            out.answer(origin, self._leadership.refusal())
+
+    def confirm(self, check: LeaseCheck, now_ms: int) -> None:
+        """Takes a keepalive for a session of this group. It is answered after a ReadIndex round that begins
+        later."""
+        registration = self._applier.registration_in(check.slot, check.session_id, check.number)
+        # A session whose registration is not applied yet counts from its registration, which is later than
+        # now.
+        if registration and not self._leases.is_expiring(registration):
+            self._leases.arrived(now_ms, registration)
+        self.linearizable.add(check)
+
+    def check_state(self, origin: Origin) -> None:
+        """Answers ``origin`` with OK once the state here has everything that the group has acknowledged by
+        now, or with a refusal if this replica does not lead any more."""
+        self.linearizable.add(StateCheck(origin))
+
+    @property
+    def are_due(self) -> bool:
+        """Whether :meth:`serve` may have something to do."""
+        return self.linearizable.is_serving or (self.follower.has_waiting and not self.is_halted)
+
+    def serve(self, now_ms: int, log_time_ms: int, out: Outbox) -> None:
+        """Answers a bounded part of the reads that are due, both linearizable ones and those that any replica
+        may answer. The rest follows in later rounds. ``log_time_ms``: the present log time."""
+        if self.linearizable.is_serving:
+            self._serve_linearizable(log_time_ms, out)
+        if self.follower.has_waiting and not self.is_halted:
+            self._serve_follower_reads(now_ms, log_time_ms, out)
+
+    def _serve_linearizable(self, log_time_ms: int, out: Outbox) -> None:
+        reads, applier = self.linearizable.due(self._applying.applied), self._applier
+        left = ANSWER_BYTES_A_ROUND
+        for count, asked in enumerate(reads):
+            if left <= 0:
+                self.linearizable.put_back(reads[count:])
+                return
+            if isinstance(asked, LeaseCheck):
+                self._serve_confirm(asked, out)
+                continue
+            if isinstance(asked, StateCheck):
+                out.answer(asked.origin, encode_answer(Code.OK, 0))
+                continue
+            origin, query, arrived_us = asked
+            slot = query.slot
+            if query.read and query.bound > applier.revision and not applier.has_come(slot):
+                # A position may name a revision that the slot's former owner reached after the move.
+                out.answer(origin, AHEAD)
+            elif slot == GROUP_SLOT and applier.frozen:
+                self._listings.append(asked)
+            elif out.congestion.congested and out.congestion.blocks(origin):
+                left -= READ_COST_BYTES
+                out.congestion.defer(origin, self._group, encode_query(query))
+            else:
+                answer = applier.query(query, log_time_ms)
+                left -= READ_COST_BYTES + len(answer)
+                if answer[0] == Code.WRONG_SLOT and slot in self.held.slots:
+                    self.held.hold(slot, origin, encode_query(query), out)
+                else:
+                    out.answer(origin, answer)
+                    out.counts.answered(self._group, origin, query, answer, arrived_us)
+
+    def _serve_follower_reads(self, now_ms: int, log_time_ms: int, out: Outbox) -> None:
+        reads, applier, leads = self.follower, self._applier, self._leadership.is_here
+        left = ANSWER_BYTES_A_ROUND
+        for waiting, decision in reads.due(now_ms, self._applying.applied, applier.revision, leads=leads):
+            if left <= 0:
+                reads.put_back(waiting)
+                continue
+            origin, query = waiting.origin, waiting.query
+            is_new = waiting.arrived_ms == now_ms
+            arrived_us = out.counts.round_us if is_new else waiting.arrived_ms * 1000
+            if decision is ReadDecision.UNPROVEN:
+                out.answer(origin, UNPROVEN)
+            elif decision is ReadDecision.BEHIND and leads:
+                # A ReadIndex round shows whether the revision exists at all.
+                self.linearizable.add((origin, query, arrived_us))
+            elif decision is ReadDecision.BEHIND or not self._can_answer(query):
+                out.answer(origin, self._leadership.refusal())
+            elif out.congestion.congested and out.congestion.blocks(origin):
+                left -= READ_COST_BYTES
+                out.congestion.defer(origin, self._group, encode_query(query))
+            else:
+                answer = applier.query(query, log_time_ms)
+                left -= READ_COST_BYTES + len(answer)
+                out.answer(origin, answer)
+                out.counts.answered(self._group, origin, query, answer, arrived_us)
+        number = reads.begin(now_ms)
+        leader = self._leadership.node
+        if number is None or leader is None:
+            return
+        if leads:
+            self.linearizable.check_freshness(FreshnessCheck(self._node, number))
+        else:
+            out.peer(leader, Priority.LOG, encode_read_ask(self._group, number))
+
+    def _can_answer(self, query: Query) -> bool:
+        """Whether the state here can answer the query. A partition that is not open here may exist all the
+        same."""
+        if query.slot == GROUP_SLOT and self._applier.frozen:
+            return False
+        if not self._applier.owns(query.slot, query.epoch):
+            return False
+        return not self.openings.are_needed(self._applier, query)
+
+    def check_freshness(self, node: NodeId, number: int) -> None:
+        """Takes another replica's question about the group's commit index. It is answered after a ReadIndex
+        round that begins later. A replica that does not lead ignores it; the other one asks again."""
+        if self._leadership.is_here:
+            self.linearizable.check_freshness(FreshnessCheck(node, number))
+
+    def _serve_confirm(self, asked: LeaseCheck, out: Outbox) -> None:
+        """Confirms a lease, or says that it is gone. If a slot with rows of the session has left the group,
+        or is leaving, the confirmation counts only once the client's map shows that. Otherwise the client
+        would count on a lease that the slot's new group does not know."""
+        given = out.keepalive(asked.node, asked.connection, asked.keepalive)
+        slot = [asked.slot] if asked.follows else []
+        registration = self._applier.registration_in(asked.slot, asked.session_id, asked.number)
+        left_at = self._applier.left_at(registration) if registration else 0
+        if registration is None or (left_at and asked.follows and asked.map_version < left_at):
+            moving = [self._group, asked.number, *slot]
+            if registration and asked.slot == GROUP_SLOT:
+                self._leases.unconfirmed.add(registration)
+                if not self._leases.is_expiring(registration):
+                    moving += self._applier.awaited_map(registration)
+            given.moving.append(moving)
+            return
+        self._leases.unconfirmed.discard(registration)
+        if not registration or left_at > max(asked.map_version, 0) or self._leases.is_closing(registration):
+            given.gone.append([self._group, asked.number, *slot])
+        elif not self._leases.is_expiring(registration):
+            given.confirmed.append([self._group, asked.number, self._applier.ownership_version, *slot])
+
+    def resume_listings(self) -> None:
+        """Takes the queries for the group's names that waited, if no slot is frozen any more."""
+        if self._listings and not self._applier.frozen:
+            for asked in self._listings:
+                self.linearizable.add(asked)
+            self._listings.clear()
+
+    def refuse(self, waiting: Sequence[PendingRead], out: Outbox) -> None:
+        refusal = self._leadership.refusal()
+        for asked in waiting:
+            if not isinstance(asked, LeaseCheck):  # The client repeats an unconfirmed keepalive by itself.
+                out.answer(asked[0], refusal)
+
+    def clear(self, out: Outbox) -> None:
+        """Refuses the reads that wait, since the leadership is lost. Those of followers go on waiting."""
+        self.refuse([*self.linearizable.clear(), *self._listings], out)
+        self._listings.clear()
+
+    def close(self, out: Outbox) -> None:
+        """Refuses the reads that any replica may answer, since this one is to be destroyed."""
+        refusal = self._leadership.refusal()
+        for origin in self.follower.clear():
+            out.answer(origin, refusal)

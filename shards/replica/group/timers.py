@@ -1,0 +1,170 @@
+"""Time in a group: the log time that deadlines refer to, and how a node paces timers that have expired.
+
+Log time is replicated milliseconds. It may run late, never early: a leader adds its monotonic time since its
+election to the highest log time in its own log, heard from the leader of its last entry's term, or noted
+before this start of the node (see ``shards/storage/store/log_times.py``). It ignores what it heard in other
+terms, since the entries of those may be gone.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import time_of_entry
+from quorate.raftgroup.types import EntryKind, Index, LogReader, Term
+
+TIMERS_AT_FIRST: Final = 100
+TIMERS_MAX: Final = 1000
+ROWS_WANTED: Final = 1000
+"""Rows that one record of expired timers should write, about: some milliseconds on each replica."""
+OUTAGE_MS: Final = 1000
+"""A leader that is paused or applies nothing for this long has had an outage."""
+_SCAN_BYTES: Final = 1 << 16
+
+
+def last_log_time_ms(log: LogReader, last: Index, applied: Index, applied_ms: int) -> int:
+    """The highest log time in the log up to ``last``: that of its last normal entry, since it never falls."""
+    index = last
+    while index > applied:
+        entry = log.entries(index, Index(index + 1), _SCAN_BYTES)[0]
+        if entry.kind == EntryKind.NORMAL:
+            return max(time_of_entry(entry.data), applied_ms)
+        index = Index(index - 1)
+    return applied_ms
+
+
+def last_timed(log: LogReader, last: Index) -> tuple[Term, Index]:
+    """Term and index of the last entry up to ``last`` that carries a log time; if there is none in the log,
+    those of the last entry that was cut from it."""
+    index, first = last, log.first_index()
+    while index >= first:
+        entry = log.entries(index, Index(index + 1), _SCAN_BYTES)[0]
+        if entry.kind == EntryKind.NORMAL:
+            return entry.term, index
+        index = Index(index - 1)
+    return log.term(index) if index else Term(0), index
+
+
+class LogTime:
+    """One replica's knowledge of its group's log time."""
+
+    __slots__ = ("_base_ms", "_elected_ms", "_heard_term", "_rest_ms", "_rest_term", "heard_ms")
+
+    def __init__(self) -> None:
+        self._heard_term = Term(0)
+        self.heard_ms = 0
+        """The log time in the last heartbeat that counts."""
+        self._rest_term = Term(0)
+        self._rest_ms = 0
+        """The log time in the last heartbeat before the group's last rest."""
+        self._base_ms = 0
+        self._elected_ms = 0
+
+    def heard(self, term: Term, log_time_ms: int) -> None:
+        """Records the log time in a heartbeat from the leader of ``term``."""
+        if term > self._heard_term:
+            self._heard_term, self.heard_ms = term, log_time_ms
+        elif term == self._heard_term and log_time_ms > self.heard_ms:
+            self.heard_ms = log_time_ms
+
+    def elected(self, now_ms: int, last_term: Term, log_ms: int) -> None:
+        """Starts to lead at ``now_ms``. ``last_term`` is the term of the last entry in this replica's log,
+        ``log_ms`` the highest log time there."""
+        self._base_ms, self._elected_ms = max(log_ms, self.heard_in(last_term)), now_ms
+
+    def heard_in(self, last_term: Term) -> int:
+        """The log time in the last heartbeat, if that came from the leader of the last entry's term; else 0.
+        """
+        return self.heard_ms if self._heard_term == last_term else 0
+
+    def rests(self) -> None:
+        """The group begins to rest, so its leader sends no heartbeats."""
+        self._rest_term, self._rest_ms = self._heard_term, self.heard_ms
+
+    def rested(self, ms: int) -> None:
+        """Adds the time for which the group has rested to what was heard before. The heartbeat that ends the
+        rest has the present log time already."""
+        if self._rest_term == self._heard_term:
+            self.heard_ms = max(self.heard_ms, self._rest_ms + ms)
+
+    def now_ms(self, now_ms: int) -> int:
+        """On a leader: the log time at the monotonic time ``now_ms``."""
+        return self._base_ms + now_ms - self._elected_ms
+
+    def reached_ms(self, log_time_ms: int) -> int:
+        """On a leader: the monotonic time at which the log time is ``log_time_ms``."""
+        return log_time_ms - self._base_ms + self._elected_ms
+
+
+class Uptime:
+    """Since when a leader has served without an outage. Leases get a grace after one, see
+    ``primitives/replicated/lease_grace.py``. All times are monotonic."""
+
+    __slots__ = ("_applied", "_progress_ms", "since_ms")
+
+    def __init__(self) -> None:
+        self.since_ms = 0
+        self._progress_ms = 0
+        """When the leader last applied an entry, or had none to wait for."""
+        self._applied = Index(0)
+
+    def resumed(self, now_ms: int) -> None:
+        """The replica was elected, or goes on after a pause."""
+        self.since_ms = self._progress_ms = now_ms
+
+    def check(self, now_ms: int, applied: Index, written: Index, *, holds_requests: bool) -> None:
+        """Call it in each round of the group. The outage lasts while entries are not applied, or while the
+        leader holds requests for slots that move."""
+        if not holds_requests and (applied != self._applied or applied >= written):
+            self._applied, self._progress_ms = applied, now_ms
+        elif now_ms - self._progress_ms >= OUTAGE_MS:
+            self.since_ms = now_ms
+
+
+class TimerTurns:
+    """Lets one group of a node at a time fire timers without a pause.
+
+    Removing a large map takes thousands of timers, each of which removes a slice. If all groups did so in the
+    same rounds, every client's call would wait for all those slices.
+    """
+
+    __slots__ = ("_waiting", "holder")
+
+    def __init__(self) -> None:
+        self.holder: GroupId | None = None
+        """The group whose turn it is."""
+        self._waiting: dict[GroupId, None] = {}
+
+    def ask(self, group: GroupId) -> bool:
+        """Whether it is the group's turn. If not, the group waits for one."""
+        if group == self.holder:
+            return True
+        self._waiting[group] = None
+        return False
+
+    def is_waiting(self, group: GroupId) -> bool:
+        """Whether the group waits for its turn."""
+        return group in self._waiting
+
+    def closed(self, group: GroupId) -> None:
+        """The group has no replica here any more."""
+        self._waiting.pop(group, None)
+        if self.holder == group:
+            self.holder = None
+
+    def pass_on(self) -> GroupId | None:
+        """Ends the current turn, and returns the group that has the next one."""
+        self.holder = None
+        if self._waiting:
+            self.holder = next(iter(self._waiting))
+            del self._waiting[self.holder]
+        return self.holder
+
+
+def next_timer_limit(limit: int, fired: int, rows: int) -> int:
+    """How many timers the next record may fire, after a record with ``limit`` fired ``fired`` timers, which
+    wrote ``rows`` rows."""
+    if rows > ROWS_WANTED:
+        return max(1, fired * ROWS_WANTED // rows)
+    return min(2 * limit, TIMERS_MAX) if fired == limit and 2 * rows < ROWS_WANTED else limit

@@ -1,0 +1,133 @@
+"""Requests that a node forwards to the leaders of their groups, and the answers on their way back.
+
+Other nodes know a connection by a number that no other boot of this node uses. They may keep a forwarded
+request for as long as a client waits for a lock, and answer it after this node has restarted and numbers its
+connections from 0 again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_WITHDRAWALS
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import ANSWER_HEADER, U32
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.messages.wire import encode_forward_section, encode_withdrawn_section
+from quorate.shards.replica.system.levels import Levels
+
+CONNECTION_BITS: Final = 30
+"""Bits of a connection's number within one boot. The bits above identify the boot."""
+
+
+class Forwarding:
+    """Forwarded requests of this node's clients."""
+
+    __slots__ = ("_base", "_leaders_sent", "_pending", "_silent", "leaders", "levels", "up")
+
+    def __init__(self, boot_id: bytes) -> None:
+        """``boot_id`` is drawn at each start of this node."""
+        self._base: Final = int.from_bytes(boot_id[:4], "big") << CONNECTION_BITS
+        self.up: Final[dict[NodeId, bytes]] = {}
+        """Connected peers, with their boot ids."""
+        self.levels: Final[dict[NodeId, Levels]] = {}
+        """The feature levels that each of them knows."""
+        self._silent: Final[set[NodeId]] = set()
+        """Connected peers that say nothing. They may have frozen, so nothing is forwarded to them."""
+        self.leaders: dict[GroupId, NodeId] = {}
+        """Leaders of groups without a replica here, as other nodes reported them."""
+        self._pending: dict[NodeId, dict[tuple[int, int], tuple[Origin, GroupId]]] = {}
+        self._leaders_sent: dict[int, dict[GroupId, NodeId]] = {}
+
+    def external_number(self, connection: int) -> int:
+        """Converts a connection's number, or a :class:`NodePart`, to the one that other nodes know."""
+        return connection + self._base if connection >= 0 else connection - self._base
+
+    def local_number(self, number: int) -> int | None:
+        """The inverse of :meth:`external_number`; None for a number from another boot."""
+        connection = abs(number) - self._base
+        if not 0 <= connection < 1 << CONNECTION_BITS:
+            return None
+        return connection if number >= 0 else -connection
+
+    def forward(self, origin: Origin, group: GroupId, record: bytes, leader: NodeId, out: Outbox) -> bool:
+        """Forwards a request. False if the leader's node is not connected, or silent."""
+        if leader not in self.up or leader in self._silent:
+            return False
+        connection, request = origin.connection, origin.request
+        self._pending.setdefault(leader, {})[connection, request] = (origin, group)
+        passed = encode_forward_section(self.external_number(connection), request, group, record)
+        out.peer(leader, Priority.LOG, passed)
+        if connection >= 0:
+            sent = self._leaders_sent.setdefault(connection, {})
+            if sent.get(group) != leader:
+                sent[group] = leader
+                out.client(connection, encode_control(FrameKind.LEADERS, [[group, leader]]))
+        return True
+
+    def answered(self, node: NodeId, connection: int, request: int, answer: bytes) -> Origin | None:
+        """Handles an answer, and returns the origin of the request, or None if that was answered before. An
+        answer that names another leader is remembered for the group's next request."""
+        own = self.local_number(connection)
+        found = None if own is None else self._pending.get(node, {}).pop((own, request), None)
+        if found is None:
+            return None
+        origin, group = found
+        if answer[0] == Code.NOT_LEADER and len(answer) == ANSWER_HEADER.size + U32.size:
+            self.leaders[group] = NodeId(U32.unpack_from(answer, ANSWER_HEADER.size)[0])
+        elif self.leaders.get(group) == node and answer[0] >= Code.NOT_LEADER:
+            del self.leaders[group]
+        return origin
+
+    def node_for(self, group: GroupId, replicas: Iterable[NodeId]) -> NodeId | None:
+        """The connected node to forward a request to whose group has no replica here: the group's leader if
+        known, else any of ``replicas``, which knows the leader."""
+        leader = self.leaders.get(group)
+        if leader in self.up and leader not in self._silent:
+            return leader
+        return next((node for node in replicas if node in self.up and node not in self._silent), None)
+
+    def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
+        """A peer has connected."""
+        self.up[node] = boot_id
+        self.levels[node] = levels
+
+    def peer_down(self, node: NodeId) -> list[Origin]:
+        """Handles the loss of a peer, and returns the origins of the requests that it had not answered."""
+        self.up.pop(node, None)
+        self.levels.pop(node, None)
+        self._silent.discard(node)
+        return [origin for origin, _ in self._pending.pop(node, {}).values()]
+
+    def peer_silent(self, node: NodeId) -> list[Origin]:
+        """Handles the silence of a connected peer, and returns the origins of the requests that it had not
+        answered. If it goes on, its answers to them are ignored."""
+        self._silent.add(node)
+        return [origin for origin, _ in self._pending.pop(node, {}).values()]
+
+    def peer_heard(self, node: NodeId) -> None:
+        """A silent peer speaks again."""
+        self._silent.discard(node)
+
+    def withdraw(self, connection: int, out: Outbox) -> None:
+        """Asks the peers that have not answered all requests of a client's connection to drop those that they
+        have not logged."""
+        for node, under_way in self._pending.items():
+            levels = self.levels.get(node)
+            if (
+                levels is not None and levels.know(LEVEL_OF_WITHDRAWALS)
+                and any(key[0] == connection for key in under_way)
+            ):
+                out.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
+
+    def closed(self, connection: int) -> None:
+        """Forgets a client's connection."""
+        self._leaders_sent.pop(connection, None)
+        for under_way in self._pending.values():
+            for key in [key for key in under_way if key[0] == connection]:
+                del under_way[key]

@@ -1,0 +1,51 @@
+"""The encoded form of a log entry, the same in the store and between nodes.
+
+``crc32c u32 | term u64 | index u64 | kind u8 | data``, big-endian; the checksum covers everything after it.
+An entry is encoded once, when it is first stored or sent, and keeps the bytes as ``Entry.record``.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final
+
+from quorate.primitives.wire.binary import u32_at, u64_at
+from quorate.raftgroup.types import Entry, EntryKind, Index, Term
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.checksum import crc32c
+
+_CRC_BYTES: Final = 4
+_HEAD: Final = struct.Struct(">QQB")
+_INDEX_AT: Final = 12
+_KIND_AT: Final = 20
+RECORD_OVERHEAD_BYTES: Final = _CRC_BYTES + _HEAD.size
+"""Size of a record without the entry's data."""
+
+_KIND_MAX: Final = EntryKind.NO_OP
+
+
+def encode_record(entry: Entry) -> bytes:
+    """The entry's record. Encodes it at the first call and keeps it as ``entry.record``."""
+    record = entry.record
+    if record is None:
+        covered = _HEAD.pack(entry.term, entry.index, entry.kind) + entry.data
+        record = entry.record = crc32c(covered).to_bytes(_CRC_BYTES, "big") + covered
+    return record
+
+
+def decode_record(record: bytes) -> Entry:
+    """The entry in a record. Raises :class:`StoreDamaged` if the record is too short, its checksum is wrong
+    or its kind is unknown."""
+    if len(record) < RECORD_OVERHEAD_BYTES:
+        raise StoreDamaged(f"a log record is too short: {len(record)} bytes")
+    term, index, kind = record_term(record), Index(u64_at(record, _INDEX_AT)), record[_KIND_AT]
+    if crc32c(record[_CRC_BYTES:]) != u32_at(record, 0):
+        raise StoreDamaged(f"the log record of term {term}, index {index} fails its checksum")
+    if kind > _KIND_MAX:
+        raise StoreDamaged(f"the log record of term {term}, index {index} has the unknown kind {kind}")
+    return Entry(term, index, kind, record[RECORD_OVERHEAD_BYTES:], record)
+
+
+def record_term(record: bytes) -> Term:
+    """A record's term. The caller has verified the checksum."""
+    return Term(u64_at(record, _CRC_BYTES))

@@ -1,0 +1,238 @@
+"""Collects what a round sends, for each peer and each client connection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
+from quorate.primitives.wire.records import count_answers, decode_answer
+from quorate.raftgroup.types import Message, MessageKind
+from quorate.router.wire.frames import AnswerWriter, FrameKind, encode_control
+from quorate.shards.replica.interfaces.effects import Effects, Priority
+from quorate.shards.replica.interfaces.requests import Origin
+from quorate.shards.replica.messages.congestion import Congestion
+from quorate.shards.replica.messages.wire import (
+    BEATS,
+    SectionKind,
+    are_alike,
+    encode_answer_section,
+    encode_beat,
+    encode_raft,
+    readdressed,
+    section,
+)
+from quorate.shards.replica.telemetry.counts import REFUSALS, Counts
+
+EARLY_GROUPS: Final = 4
+"""How many groups' answers are collected before any are sent early. With more than four times as many groups,
+a quarter of them."""
+
+_URGENT = frozenset(
+    (
+        MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.VOTE, MessageKind.VOTE_REPLY,
+        MessageKind.TIMEOUT_NOW, MessageKind.SUSPECT, MessageKind.SUSPECT_REPLY, MessageKind.VIEW_REQUEST,
+        MessageKind.VIEW_REPORT,
+    )
+)
+
+
+class Keepalives:
+    """This round's confirmations for one keepalive."""
+
+    __slots__ = ("confirmed", "gone", "moving")
+
+    def __init__(self) -> None:
+        self.confirmed: list[list[int]] = []
+        self.gone: list[list[int]] = []
+        self.moving: list[list[int]] = []
+        """Registrations whose confirmation waits for a newer shard map at the client. Only clients that can
+        follow slots get this list."""
+
+    def frames(self, number: int) -> Iterator[bytes]:
+        """Yields the reply to the keepalive ``number``, split into frames within the size limit."""
+        parts = [self.confirmed, self.gone]
+        if self.moving:
+            parts.append(self.moving)
+        for at in range(0, max(1, *map(len, parts)), KEEPALIVE_LEASES_MAX):
+            end = at + KEEPALIVE_LEASES_MAX
+            yield encode_control(FrameKind.KEEPALIVE_REPLY, [number, *[part[at:end] for part in parts]])
+
+
+class Outbox:
+    """The messages of one round."""
+
+    __slots__ = (
+        "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
+        "_last_raft", "_last_section", "_node", "congestion", "counts", "effects", "event_bytes",
+        "internal", "over_quota", "send",
+    )
+
+    def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:
+        self.counts: Final = Counts() if counts is None else counts
+        self.congestion: Final = Congestion(node)
+        self._node = node
+        self._answers_early = self._early_min = answers_early
+        self.send: Callable[[Effects], object] | None = None
+        """Sends effects before the end of the round; None: everything waits until then."""
+        self.over_quota: Callable[[int, str], object] | None = None
+        """Takes the connection and the text of each refusal by a quota that a client of this node gets."""
+        self.effects = Effects()
+        self.event_bytes: Final[dict[int, int]] = {}
+        """The bytes of new events that this round sends to each connection."""
+        self._beats: dict[NodeId, list[bytes]] = {}
+        self._answers: dict[int, AnswerWriter] = {}
+        self._answer_count = 0
+        """How many answers ``_answers`` has."""
+        self._last_group = GroupId(0)
+        self._last_raft: Message | None = None
+        """The last consensus message that was encoded, for the group ``_last_group``."""
+        self._last_section = b""
+        self._keepalives: dict[tuple[NodeId, int, int], Keepalives] = {}
+        self.internal: list[tuple[Origin, bytes]] = []
+        """Answers for parts of this node, which the engine hands on. Those that come while it does so wait
+        for the next round."""
+
+    def answer(self, origin: Origin, answer: bytes) -> None:
+        """Sends an answer to where the request came from: a client's connection here or on another node, or a
+        part of this node. Node 0 stands for no receiver."""
+        node, connection, request = origin
+        if node != self._node:
+            if node:
+                self.peer(node, Priority.LOG, encode_answer_section(connection, request, answer))
+        elif connection < 0:
+            self.internal.append((origin, answer))
+        else:
+            answers = self._answers.get(connection)
+            if answers is None:
+                answers = self._answers[connection] = AnswerWriter()
+            answers.add(request, answer)
+            code: int = answer[0]
+            if code < Code.BATCH:
+                self._answer_count += 1
+            else:
+                self._answer_count += count_answers(answer)
+                if code >= REFUSALS:
+                    self.counts.refused[code] += 1
+                if code == Code.QUOTA and self.over_quota is not None:
+                    self.over_quota(connection, decode_answer(answer).result.decode(errors="replace"))
+
+    def answering(self) -> Iterable[int]:
+        """The connections that this round answers."""
+        return self._answers
+
+    def peer(self, node: NodeId, priority: int, data: bytes) -> None:
+        """Sends an encoded section to a peer."""
+        sections = self.effects.peers.get(node)
+        if sections is None:
+            sections = self.effects.peers[node] = []
+        sections.append((priority, data))
+
+    def raft(self, node: NodeId, group: GroupId, message: Message) -> None:
+        """Sends a replica's message to its receiver's node."""
+        if message.kind in BEATS:
+            beats = self._beats.get(node)
+            if beats is None:
+                beats = self._beats[node] = []
+            beats.append(encode_beat(group, message))
+            return
+        priority = Priority.CONTROL if message.kind in _URGENT else Priority.LOG
+        last = self._last_raft
+        if last is not None and group == self._last_group and are_alike(message, last):
+            # A leader mostly sends all followers the same message, one after the other.
+            data = readdressed(self._last_section, message.receiver)
+        else:
+            data = encode_raft(group, message)
+            self._last_group, self._last_raft, self._last_section = group, message, data
+        self.peer(node, priority, data)
+
+    def client(self, connection: int, frame: bytes) -> None:
+        """Sends a whole frame to a client."""
+        self.effects.clients.setdefault(connection, []).append(frame)
+
+    def close(self, connection: int) -> None:
+        """Closes a client's connection once its frames are sent."""
+        self.effects.close.append(connection)
+
+    def note(self, text: str) -> None:
+        """Writes a warning to the node's log."""
+        self.effects.notes.append(text)
+
+    def tell(self, text: str) -> None:
+        """Writes a routine event to the node's log."""
+        self.effects.news = (*self.effects.news, text)
+
+    def alarm(self, text: str) -> None:
+        """Writes a line to the node's log that an operator should see."""
+        self.effects.alarms.append(text)
+
+    def keepalive(self, node: NodeId, connection: int, number: int) -> Keepalives:
+        """This round's confirmations of the keepalive ``number`` from a connection on ``node``."""
+        key = (node, connection, number)
+        found = self._keepalives.get(key)
+        if found is None:
+            found = self._keepalives[key] = Keepalives()
+        return found
+
+    def expect_answers(self, groups: int) -> None:
+        """Announces how many groups are about to send answers. The more there are, the more answers are
+        collected before any are sent early: small parts would make clients send small parts in return."""
+        parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)  # Compiled, max() is quick for two.
+        self._early_min = self._answers_early * max(1, parts)
+
+    def answer_early(self) -> None:
+        """Sends the answers collected so far if they are many, so that their clients can go on while the
+        round continues."""
+        if self._answer_count >= self._early_min and self.send is not None:
+            self.counts.settle()
+            self.send(Effects(clients=self._take_answers()))
+
+    def _take_answers(self) -> dict[int, list[bytes]]:
+        """Returns the frames with all answers so far, by connection, and starts a new collection."""
+        answers, self._answers, self._answer_count = self._answers, {}, 0
+        return {connection: given.frames() for connection, given in answers.items()}
+
+    def take_peers(self) -> dict[NodeId, list[tuple[int, bytes]]]:
+        """Returns the messages for peers so far, except confirmations of keepalives, and starts a new
+        collection."""
+        self._join_beats()
+        peers, self.effects.peers = self.effects.peers, {}
+        return peers
+
+    def _join_beats(self) -> None:
+        if not self._beats:
+            return
+        for peer, beats in self._beats.items():
+            self.peer(peer, Priority.CONTROL, section(SectionKind.HEARTBEATS, b"".join(beats)))
+        self._beats = {}
+
+    def take(self) -> Effects:
+        """Returns everything that was collected, encoded, and starts a new collection."""
+        self._join_beats()
+        if self._keepalives:
+            self._confirm_keepalives()
+        effects = self.effects
+        if self._answers:
+            answers = self._take_answers()
+            if effects.clients:
+                for connection, frames in answers.items():
+                    effects.clients.setdefault(connection, []).extend(frames)
+            else:
+                effects.clients = answers
+        self.effects = Effects()
+        if self.event_bytes:
+            self.event_bytes.clear()
+        self._last_raft, self._last_section = None, b""
+        return effects
+
+    def _confirm_keepalives(self) -> None:
+        for (node, connection, number), given in self._keepalives.items():
+            for frame in given.frames(number):
+                if node == self._node:
+                    self.client(connection, frame)
+                else:
+                    payload = connection.to_bytes(8, "big", signed=True) + frame
+                    self.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE_REPLY, payload))
+        self._keepalives = {}

@@ -1,0 +1,22 @@
+"""Unexpected errors in single requests: they are answered and logged, and the engine goes on.
+
+Requests only read the state of replicas, and hand over records to log. Errors in consensus, in the store and
+in what applies entries still end the node, since its state might be inconsistent then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from traceback import format_exception
+
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+
+
+def contain(alarm: Callable[[str], object], what: str, error: Exception) -> str:
+    """Logs an error of ``what``. Returns a text for the client that asked. Raises the errors that end the
+    node."""
+    if isinstance(error, (StoreFailed, StoreDamaged)):
+        raise error
+    trace = "".join(format_exception(error))
+    alarm(f"{what} failed, and the node goes on: {error!r}\n{trace}")
+    return f"the node failed to answer this request ({error!r}); its log says where"

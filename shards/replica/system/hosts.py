@@ -1,0 +1,43 @@
+"""Which nodes share a computer. ``serve --processes`` calls them ``n1``, ``n1+2``, ``n1+3`` and so on.
+
+Users' names have no ``+``. So the name tells a node's computer from its admission on, and never changes it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.shards.replica.system.state import ClusterState, Member
+
+NAME_TAKEN: Final = "was lost, and a new node has taken its name"
+"""How the refusal of a replaced node ends. Never change it: directories keep it, and all releases send it."""
+
+
+def computer_of(name: str) -> str:
+    """The name of the first node on the same computer."""
+    return name.partition("+")[0]
+
+
+def process_name(computer: str, number: int) -> str:
+    """The name of a computer's node, counted from 1."""
+    return computer if number == 1 else f"{computer}+{number}"
+
+
+def suffix_of(name: str) -> str:
+    """``+k`` for a computer's node *k*, which is also the name of its directory. Empty for the first."""
+    return name.removeprefix(computer_of(name))
+
+
+def members_by_computer(state: ClusterState) -> dict[str, list[Member]]:
+    """All members."""
+    found: dict[str, list[Member]] = {}
+    for node, member in state.members.items():
+        found.setdefault(computer_of(state.shard_map.nodes[node].name), []).append(member)
+    return found
+
+
+def with_its_processes(state: ClusterState, member: Member) -> list[Member]:
+    """The member, and if it is the first of its computer, the others there."""
+    name = state.shard_map.nodes[member.node].name
+    others = members_by_computer(state).get(name, [])
+    return [member, *[one for one in others if one.node != member.node]]

@@ -1,0 +1,48 @@
+"""Feature levels: which ones a node knows, and whether the cluster's level can be raised.
+
+Every node of a cluster must know its level. Nodes tell each other which ones they know when they connect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.replica.system.state import ClusterState, NodeState
+
+
+class Levels(NamedTuple):
+    """The lowest and the highest level that a node's program knows."""
+
+    lowest: int
+    highest: int
+
+    def know(self, level: int) -> bool:
+        """Whether the program knows the level."""
+        return self.lowest <= level <= self.highest
+
+
+OWN_LEVELS: Final = Levels(LEVEL_MIN, LEVEL)
+"""The levels that this release knows."""
+FORMER_LEVELS: Final = Levels(LEVEL_MIN, LEVEL_MIN)
+"""Those of a release that does not tell its levels."""
+
+
+def obstacle_to_level(
+    state: ClusterState, here: NodeId, connected: Mapping[NodeId, Levels], level: int
+) -> str:
+    """Why the cluster's level cannot be raised to ``level``, in one line; empty if it can. Every node must be
+    ``connected`` to this one and know the level, except nodes that are lost for good."""
+    if not OWN_LEVELS.know(level):
+        return f"this release knows levels {LEVEL_MIN} to {LEVEL}, not {level}"
+    for node, info in sorted(state.shard_map.nodes.items()):
+        if node == here or state.members[node].state == NodeState.LOST:
+            continue
+        levels = connected.get(node)
+        if levels is None:
+            return f"{info.name} is not connected, so its release is unknown: start it and try again"
+        if not levels.know(level):
+            return f"{info.name} runs a release that does not know level {level}: upgrade it first"
+    return ""

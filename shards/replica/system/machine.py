@@ -1,0 +1,605 @@
+"""The state machine of group 0: the cluster's identity, nodes and groups, and the group of each slot.
+
+Only nodes change it, by the records in ``records.py``. Ids of nodes, replicas, groups and moves are counters
+here, and are never reused.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, ClassVar, Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL, LEVEL_MIN, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES, LEVEL_OF_ENTRIES
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, TableView, View
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import U32, U64, Type
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.ring import rebalance
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.shards.replica.system.access import AccessKind, expiries, read_access, row_key, user_of_token
+from quorate.shards.replica.system.records import SystemOp, node_row, slots_to_move
+from quorate.shards.replica.system.state import (
+    REPLICAS_DEFAULT,
+    ClusterState,
+    Member,
+    NodeState,
+    PlacedReplica,
+    ReplicaRole,
+    Setting,
+    SlotMove,
+    labels_of,
+)
+
+CLUSTER: Final = 0
+"""Table with one row for the cluster's identity and counters."""
+NODES: Final = 1
+GROUPS: Final = 2
+"""By group: its replicas, each ``[replica, node]`` for a voter, or with the role behind."""
+SLOT_TABLE: Final = 3
+"""Table with ``SLOTS_A_ROW`` slots a row: the group and the epoch of each, 4 bytes each."""
+MEMBERS: Final = 4
+"""By node: state, the node that it takes over, and labels. Nodes without a row are active."""
+FOUNDERS: Final = 5
+"""By group: the replicas that it started with, if others replaced some since."""
+MOVES: Final = 6
+"""By move: source, target and slots."""
+SETTINGS: Final = 7
+ACCESS: Final = 8
+"""By kind and name: see :mod:`quorate.shards.replica.system.access`."""
+RECOVERIES: Final = "recoveries"
+"""The setting that lists when a quorum was lost: time, node, and incarnation from then on."""
+SLOTS_A_ROW: Final = 1024
+_FACTS: Final = b"facts"
+_SLOT: Final = struct.Struct(">II")
+
+
+class _Facts(NamedTuple):
+    """The row of the cluster's identity and counters. Below level 2 it has only the first six, below
+    level 5 all but the last one."""
+
+    version: int
+    cluster_id: bytes
+    salt: bytes
+    next_replica: int
+    next_group: int
+    replicas: int
+    level: int = LEVEL_MIN
+    next_node: int = 0
+    next_move: int = 1
+    founded_groups: int = 0
+    former_level: int = 0
+    """The level before the first one that log entries carry."""
+
+
+def place(group: int, nodes: list[NodeId], replicas: int, *, together: bool) -> list[NodeId]:
+    """Chooses the nodes of a new cluster's group. The first one should lead: nodes take turns. With
+    ``together``, one node leads all groups, and the others take turns to follow."""
+    if together:
+        return nodes[:1] + _from(nodes[1:], group, replicas - 1)
+    return _from(nodes, group, replicas)
+
+
+def _from(nodes: list[NodeId], group: int, count: int) -> list[NodeId]:
+    return [nodes[(group - 1 + at) % len(nodes)] for at in range(min(count, len(nodes)))]
+
+
+def _refused(text: str) -> Result:
+    return Code.CONDITION, text.encode()
+
+
+class SystemMachine(Machine):
+    """The state of group 0."""
+
+    TYPE: ClassVar[int] = Type.SYSTEM
+    NAME: ClassVar[str] = "system"
+
+    def __init__(self) -> None:
+        self._reader: Final = _Reader()
+
+    @property
+    def state(self) -> ClusterState | None:
+        """The state at the last ``STATE`` query; None before the cluster is founded."""
+        return self._reader.state
+
+    @property
+    def changed(self) -> frozenset[GroupId] | None:
+        """The groups whose placement may differ from that at the ``STATE`` query before the last one; None:
+        any."""
+        return self._reader.changed
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Applies an internal record."""
+        self._reader.touch(op, args)
+        if op == SystemOp.FOUND:
+            return self._found(ctx, args, body)
+        if op == SystemOp.NODE:
+            return self._node(ctx, args)
+        facts = _facts(ctx)
+        if facts is None:
+            return _refused("the cluster is not founded yet")
+        if op == SystemOp.LEVEL:
+            return self._level(ctx, facts, args[0])
+        if op == SystemOp.RECOVER:
+            return self._recover(ctx, facts, args, body)
+        if facts.level < LEVEL_OF_CHANGES:
+            return _refused("the cluster's level is 1: run `quorate cluster upgrade` first")
+        if op == SystemOp.ADMIT:
+            return self._admit(ctx, facts, args, body)
+        if op == SystemOp.MEMBER:
+            return self._member(ctx, facts, args, body)
+        if op == SystemOp.FORGET:
+            return self._forget(ctx, facts, args[0])
+        if op == SystemOp.PLACE:
+            return self._place(ctx, facts, args[0], body)
+        if op == SystemOp.CREATE_GROUP:
+            return self._create_group(ctx, facts, args[0], body)
+        if op == SystemOp.DELETE_GROUP:
+            return self._delete_group(ctx, facts, args[0])
+        if op == SystemOp.BEGIN_MOVE:
+            return self._begin_move(ctx, facts, args, body)
+        if op == SystemOp.END_MOVE:
+            return self._end_move(ctx, facts, *args)
+        if op == SystemOp.SETTING:
+            return self._setting(ctx, facts, *args)
+        if op == SystemOp.ACCESS:
+            return self._access(ctx, facts, args, body)
+        return Code.BAD_REQUEST, b"unknown operation"
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Updates :attr:`state`, or returns ``CONDITION`` before the cluster is founded."""
+        if op != SystemOp.STATE:
+            return Code.BAD_REQUEST, b"unknown operation"
+        return (Code.OK if self._reader.read(view) else Code.CONDITION), b""
+
+    # --- Founding -----------------------------------------------------------------------------------
+
+    def _found(self, ctx: Context, args: list[Any], body: bytes) -> Result:
+        if _facts(ctx) is not None:
+            return OK
+        cluster_id, salt, group_count, replicas = args[:4]
+        together, level = len(args) > 4 and args[4], args[5] if len(args) > 5 else LEVEL_MIN
+        nodes = sorted(_node_of(row) for row in unpack(body))
+        for node in nodes:
+            ctx.table(NODES).put(U32.pack(node.id), pack(node_row(node)))
+        ids = [node.id for node in nodes]
+        next_replica = len(ids) + 1
+        group_table = ctx.table(GROUPS)
+        group_table.put(U32.pack(SYSTEM_GROUP), pack([[at + 1, node] for at, node in enumerate(ids)]))
+        groups = [GroupId(group) for group in range(1, group_count + 1)]
+        for group in groups:
+            members = []
+            for node_id in place(group, ids, replicas, together=together):
+                members.append([next_replica, node_id])
+                next_replica += 1
+            group_table.put(U32.pack(group), pack(members))
+        owners = rebalance([None] * SLOTS, groups)
+        for start in range(0, SLOTS, SLOTS_A_ROW):
+            row = b"".join(U32.pack(group) + U32.pack(1) for group in owners[start : start + SLOTS_A_ROW])
+            ctx.table(SLOT_TABLE).put(U32.pack(start), row)
+        facts = _Facts(1, cluster_id, salt, next_replica, group_count + 1, replicas)
+        if level > LEVEL_MIN:
+            facts = _raised(ctx, facts, level)
+        if len(args) > 6:
+            ctx.table(SETTINGS).put(Setting.ORDERING.encode(), pack([args[6]]))
+        _save(ctx, facts)
+        return OK
+
+    def _level(self, ctx: Context, facts: _Facts, level: int) -> Result:
+        if level > facts.level:
+            _save(ctx, _raised(ctx, facts, level)._replace(version=facts.version + 1))
+        return OK
+
+    def _recover(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        node, cluster_id, next_group, next_replica, report = args
+        if facts.level < LEVEL:
+            facts = _raised(ctx, facts, LEVEL)
+        for table in (NODES, MEMBERS):
+            for key, _ in list(ctx.table(table).scan()):
+                if key != U32.pack(node):
+                    ctx.table(table).delete(key)
+        member = _member_of(ctx, NodeId(node))
+        _save_member(ctx, member._replace(state=NodeState.ACTIVE, takes_over=NodeId(0)))
+        (count,) = U32.unpack_from(body)
+        for at in range(U32.size, U32.size + count * _SLOT.size, _SLOT.size):
+            group, replica = _SLOT.unpack_from(body, at)
+            _save_placed(ctx, GroupId(group), (PlacedReplica(ReplicaId(replica), NodeId(node)),))
+            ctx.table(FOUNDERS).put(U32.pack(group), pack([replica]))
+        slots = body[U32.size + count * _SLOT.size :]
+        for start in range(0, SLOTS, SLOTS_A_ROW):
+            row = slots[start * _SLOT.size : (start + SLOTS_A_ROW) * _SLOT.size]
+            ctx.table(SLOT_TABLE).put(U32.pack(start), row)
+        recoveries = ctx.table(SETTINGS).get(RECOVERIES.encode())
+        reports = [] if recoveries is None else unpack(recoveries)[0]
+        ctx.table(SETTINGS).put(RECOVERIES.encode(), pack([[*reports, report]]))
+        _save(ctx, facts._replace(
+            version=facts.version + 1, cluster_id=cluster_id, next_group=next_group, next_replica=next_replica
+        ))
+        return OK
+
+    # --- Nodes --------------------------------------------------------------------------------------
+
+    def _node(self, ctx: Context, args: list[Any]) -> Result:
+        node = _node_of(args)
+        key = U32.pack(node.id)
+        known = ctx.table(NODES).get(key)
+        row = pack(node_row(node))
+        facts = _facts(ctx)
+        if known is None or known == row or facts is None:
+            return OK
+        ctx.table(NODES).put(key, row)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    def _admit(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        name, client_address, peer_address, store_id, state = args
+        nodes = ctx.table(NODES)
+        replicas = _placed(ctx, SYSTEM_GROUP) or ()
+        for key, row in list(nodes.scan()):
+            known = _node_of(unpack(row))
+            if known.store_id == store_id:
+                mine = [placed.replica for placed in replicas if placed.node == known.id]
+                return Code.OK, pack([known.id, mine[0] if mine else 0])
+            if known.name == name:
+                if _member_of(ctx, known.id).state != NodeState.LOST:
+                    return _refused(
+                        f"the name {name} belongs to another node of the cluster: choose another one or, if "
+                        f"that node is lost for good, run `quorate member replace {name}` first"
+                    )
+                nodes.put(key, pack(node_row(known._replace(name=f"{name}.{known.id}"))))
+        node = NodeId(facts.next_node)
+        nodes.put(U32.pack(node), pack([node, name, client_address, peer_address, store_id]))
+        _save_member(ctx, Member(node, state, labels=labels_of(unpack(body))))
+        replica = ReplicaId(facts.next_replica)
+        _save_placed(ctx, SYSTEM_GROUP, (*replicas, PlacedReplica(replica, node, ReplicaRole.LEARNER)))
+        _save(ctx, facts._replace(
+            version=facts.version + 1, next_node=facts.next_node + 1, next_replica=facts.next_replica + 1
+        ))
+        return Code.OK, pack([node, replica])
+
+    def _member(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        node, expected, state, takes_over = args
+        if ctx.table(NODES).get(U32.pack(node)) is None:
+            return _refused(f"there is no node {node}")
+        known = _member_of(ctx, NodeId(node))
+        wanted = Member(NodeId(node), state, NodeId(takes_over), labels_of(unpack(body)))
+        if known == wanted:
+            return OK
+        if known.state != expected:
+            return _refused(f"node {node} is in another state by now")
+        _save_member(ctx, wanted)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    def _forget(self, ctx: Context, facts: _Facts, node: int) -> Result:
+        key = U32.pack(node)
+        if ctx.table(NODES).get(key) is None:
+            return OK
+        for group, row in ctx.table(GROUPS).scan():
+            if any(placed.node == node for placed in _decode_placed(row)):
+                return _refused(f"node {node} has a replica of group {int.from_bytes(group, 'big')}")
+        ctx.table(NODES).delete(key)
+        ctx.table(MEMBERS).delete(key)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    # --- Groups -------------------------------------------------------------------------------------
+
+    def _place(self, ctx: Context, facts: _Facts, group: int, body: bytes) -> Result:
+        expected, wanted = ([PlacedReplica(*row) for row in rows] for rows in unpack(body))
+        present = _placed(ctx, GroupId(group))
+        if present != tuple(expected):
+            return _refused(f"the replicas of group {group} have changed meanwhile")
+        placed: list[PlacedReplica] = []
+        next_replica = facts.next_replica
+        for one in wanted:
+            if ctx.table(NODES).get(U32.pack(one.node)) is None:
+                return _refused(f"there is no node {one.node}")
+            if not one.replica:
+                one = one._replace(replica=ReplicaId(next_replica))
+                next_replica += 1
+            placed.append(one)
+        if len({one.node for one in placed}) < len(placed):
+            return _refused(f"a node would have two replicas of group {group}")
+        if not any(one.role == ReplicaRole.VOTER for one in placed):
+            return _refused(f"group {group} would have no voter")
+        founders = ctx.table(FOUNDERS)
+        if founders.get(U32.pack(group)) is None:
+            founders.put(U32.pack(group), pack([one.replica for one in present]))
+        _save_placed(ctx, GroupId(group), tuple(placed))
+        _save(ctx, facts._replace(version=facts.version + 1, next_replica=next_replica))
+        return OK
+
+    def _create_group(self, ctx: Context, facts: _Facts, expected: int, body: bytes) -> Result:
+        if expected != facts.next_group:
+            return _refused(f"the next group is {facts.next_group}, not {expected}")
+        nodes = unpack(body)
+        if not nodes or len(set(nodes)) < len(nodes):
+            return _refused("a group needs at least one node, and each only once")
+        for node in nodes:
+            if ctx.table(NODES).get(U32.pack(node)) is None:
+                return _refused(f"there is no node {node}")
+        placed = [
+            PlacedReplica(ReplicaId(facts.next_replica + at), NodeId(node)) for at, node in enumerate(nodes)
+        ]
+        group = GroupId(facts.next_group)
+        _save_placed(ctx, group, tuple(placed))
+        ctx.table(FOUNDERS).put(U32.pack(group), pack([one.replica for one in placed]))
+        _save(ctx, facts._replace(
+            version=facts.version + 1, next_group=group + 1, next_replica=facts.next_replica + len(nodes)
+        ))
+        return Code.OK, U32.pack(group)
+
+    def _delete_group(self, ctx: Context, facts: _Facts, group: int) -> Result:
+        key = U32.pack(group)
+        if group == SYSTEM_GROUP:
+            return _refused("group 0 keeps the cluster's state")
+        if ctx.table(GROUPS).get(key) is None:
+            return OK
+        if any(owner == group for owner in _slots(ctx.view(SLOT_TABLE))[0]):
+            return _refused(f"group {group} still owns slots")
+        if any(group in move[1:3] for move in _moves(ctx).values()):
+            return _refused(f"slots are on their way from or to group {group}")
+        ctx.table(GROUPS).delete(key)
+        ctx.table(FOUNDERS).delete(key)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    # --- Slots --------------------------------------------------------------------------------------
+
+    def _begin_move(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        expected, source, target = args
+        slots = slots_to_move(body)
+        if expected != facts.next_move:
+            return _refused(f"the next move is {facts.next_move}, not {expected}")
+        if source == target or ctx.table(GROUPS).get(U32.pack(target)) is None:
+            return _refused(f"slots cannot move from group {source} to group {target}")
+        if not slots or len(set(slots)) < len(slots) or max(slots) >= SLOTS:
+            return _refused("a move needs at least one slot, and each only once")
+        owners = _slots(ctx.view(SLOT_TABLE))[0]
+        foreign = [slot for slot in slots if owners[slot] != source]
+        if foreign:
+            return _refused(f"slot {foreign[0]} belongs to group {owners[foreign[0]]}, not to group {source}")
+        busy = {slot for move in _moves(ctx).values() for slot in move.slots}.intersection(slots)
+        if busy:
+            return _refused(f"slot {min(busy)} is already on its way")
+        ctx.table(MOVES).put(U64.pack(expected), U32.pack(source) + U32.pack(target) + body)
+        _save(ctx, facts._replace(version=facts.version + 1, next_move=expected + 1))
+        return Code.OK, U64.pack(expected)
+
+    def _end_move(self, ctx: Context, facts: _Facts, number: int, done: bool) -> Result:
+        key = U64.pack(number)
+        row = ctx.table(MOVES).get(key)
+        if row is None:
+            return OK
+        ctx.table(MOVES).delete(key)
+        if done:
+            _assign(ctx, _decode_move(number, row))
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    def _setting(self, ctx: Context, facts: _Facts, name: str, value: Any) -> Result:
+        key, table = name.encode(), ctx.table(SETTINGS)
+        if value is None:
+            table.delete(key)
+        else:
+            table.put(key, pack([value]))
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+    # --- Users --------------------------------------------------------------------------------------
+
+    def _access(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
+        if facts.level < LEVEL_OF_ACCESS:
+            return _refused("the cluster has no users yet: run `quorate cluster upgrade` first")
+        kind, name = args
+        table, key = ctx.table(ACCESS), row_key(kind, name)
+        if kind == AccessKind.TOKEN and body:
+            user = user_of_token(body)
+            if table.get(row_key(AccessKind.USER, user)) is None:
+                return _refused(f"there is no user {user}")
+        if body:
+            table.put(key, body)
+        else:
+            table.delete(key)
+        if kind == AccessKind.USER and not body:
+            first, end = row_key(AccessKind.TOKEN, ""), row_key(AccessKind.TOKEN + 1, "")
+            for token, row in list(table.scan(first, end)):
+                if user_of_token(row) == name:
+                    table.delete(token)
+        _save(ctx, facts._replace(version=facts.version + 1))
+        return OK
+
+
+def _assign(ctx: Context, move: SlotMove) -> None:
+    """Gives the slots of a move to its target, with their next epoch."""
+    table = ctx.table(SLOT_TABLE)
+    rows: dict[int, bytearray] = {}
+    for slot in move.slots:
+        start = slot - slot % SLOTS_A_ROW
+        if start not in rows:
+            rows[start] = bytearray(table.get(U32.pack(start)) or b"")
+        at = (slot - start) * _SLOT.size
+        _SLOT.pack_into(rows[start], at, move.target, _SLOT.unpack_from(rows[start], at)[1] + 1)
+    for start, row in rows.items():
+        table.put(U32.pack(start), bytes(row))
+
+
+def _raised(ctx: Context, facts: _Facts, level: int) -> _Facts:
+    """Raises the level, and adds what it needs."""
+    if facts.level < LEVEL_OF_ENTRIES <= level:
+        facts = facts._replace(former_level=facts.level)
+    return facts._replace(level=level) if facts.level > LEVEL_MIN else _counted(ctx, facts, level)
+
+
+def _counted(ctx: Context, facts: _Facts, level: int) -> _Facts:
+    """Adds the counters and settings that level 2 needs. Until then no node, group or replica has changed, so
+    the placements still show how the cluster was founded."""
+    last = next(iter(ctx.table(NODES).scan(reverse=True)), None)
+    next_node = 1 if last is None else int.from_bytes(last[0], "big") + 1
+    nodes = sum(1 for _ in ctx.table(NODES).scan())
+    leaders = {_decode_placed(row)[0].node for key, row in ctx.table(GROUPS).scan() if any(key)}
+    if facts.replicas != min(nodes, REPLICAS_DEFAULT):
+        ctx.table(SETTINGS).put(Setting.REPLICAS.encode(), pack([facts.replicas]))
+    if len(leaders) == 1 and nodes > 1 and facts.next_group > 2:
+        ctx.table(SETTINGS).put(Setting.LEADERS.encode(), pack([Setting.TOGETHER]))
+    return facts._replace(level=level, next_node=next_node, founded_groups=facts.next_group - 1)
+
+
+def _facts(view: View) -> _Facts | None:
+    row = view.view(CLUSTER).get(_FACTS)
+    return None if row is None else _Facts(*unpack(row))
+
+
+def _save(ctx: Context, facts: _Facts) -> None:
+    count = 6 if facts.level == LEVEL_MIN else 10 if facts.level < LEVEL_OF_ENTRIES else len(facts)
+    ctx.table(CLUSTER).put(_FACTS, pack(list(facts[:count])))
+
+
+def _member_of(view: View, node: NodeId) -> Member:
+    row = view.view(MEMBERS).get(U32.pack(node))
+    if row is None:
+        return Member(node)
+    state, takes_over, *labels = unpack(row)
+    return Member(node, state, NodeId(takes_over), labels_of(labels))
+
+
+def _save_member(ctx: Context, member: Member) -> None:
+    labels = [part for label in member.labels for part in label]
+    ctx.table(MEMBERS).put(U32.pack(member.node), pack([member.state, member.takes_over, *labels]))
+
+
+def _placed(view: View, group: GroupId) -> tuple[PlacedReplica, ...]:
+    """The replicas of a group; none if it does not exist."""
+    row = view.view(GROUPS).get(U32.pack(group))
+    return () if row is None else _decode_placed(row)
+
+
+def _decode_placed(row: bytes) -> tuple[PlacedReplica, ...]:
+    return tuple(PlacedReplica(*one) for one in unpack(row))
+
+
+def _save_placed(ctx: Context, group: GroupId, placed: tuple[PlacedReplica, ...]) -> None:
+    rows = [list(one if one.role else one[:2]) for one in placed]
+    ctx.table(GROUPS).put(U32.pack(group), pack(rows))
+
+
+def _moves(view: View) -> dict[int, SlotMove]:
+    rows = ((int.from_bytes(key, "big"), row) for key, row in view.view(MOVES).scan())
+    return {number: _decode_move(number, row) for number, row in rows}
+
+
+def _decode_move(number: int, row: bytes) -> SlotMove:
+    source, target = _SLOT.unpack_from(row)
+    slots = struct.unpack_from(f">{(len(row) - _SLOT.size) // 2}H", row, _SLOT.size)
+    return SlotMove(number, GroupId(source), GroupId(target), slots)
+
+
+def _founders_of(row: bytes) -> tuple[ReplicaId, ...]:
+    return tuple(ReplicaId(number) for number in unpack(row))
+
+
+def _group_of(key: bytes) -> GroupId:
+    return GroupId(int.from_bytes(key, "big"))
+
+
+def _info(group: GroupId, placed: tuple[PlacedReplica, ...]) -> GroupInfo:
+    return GroupInfo(group, tuple((one.replica, one.node) for one in placed))
+
+
+def _node_of(row: list[Any]) -> NodeInfo:
+    return NodeInfo(*row)
+
+
+def _slots(table: TableView) -> tuple[list[int], list[int]]:
+    numbers: list[int] = []
+    for _, row in table.scan():
+        numbers += struct.unpack(f">{len(row) // 4}I", row)
+    return numbers[0::2], numbers[1::2]
+
+
+class _Reader:
+    """Reads the state from the tables. It reads only those groups again that have changed since the last
+    time, since a cluster may have thousands."""
+
+    __slots__ = ("_has_new_access", "_slot_rows", "_touched", "changed", "state")
+
+    def __init__(self) -> None:
+        self.state: ClusterState | None = None
+        self.changed: frozenset[GroupId] | None = None
+        self._touched: set[GroupId] | None = None
+        """Groups whose rows may have changed; None: all."""
+        self._slot_rows: list[bytes] = []
+        self._has_new_access = True
+        """Whether users or their rights may have changed."""
+
+    def touch(self, op: int, args: list[Any]) -> None:
+        """Notes which groups a record may change."""
+        if op == SystemOp.ACCESS:
+            self._has_new_access = True
+        elif op in (SystemOp.FOUND, SystemOp.LEVEL, SystemOp.RECOVER):
+            self._touched = None
+        elif self._touched is not None and op in (
+            SystemOp.PLACE, SystemOp.CREATE_GROUP, SystemOp.DELETE_GROUP
+        ):
+            self._touched.add(GroupId(args[0]))
+        elif self._touched is not None and op == SystemOp.ADMIT:
+            self._touched.add(SYSTEM_GROUP)
+
+    def read(self, view: View) -> bool:
+        """Updates ``state`` and ``changed``. False before the cluster is founded."""
+        facts = _facts(view)
+        if facts is None:
+            return False
+        known, touched = self.state, self._touched
+        if known is None or touched is None:
+            self.changed = None
+            placements = {_group_of(key): _decode_placed(row) for key, row in view.view(GROUPS).scan()}
+            founders = {_group_of(key): _founders_of(row) for key, row in view.view(FOUNDERS).scan()}
+            groups = {group: _info(group, placed) for group, placed in placements.items()}
+        else:
+            self.changed = frozenset(touched)
+            placements, founders = dict(known.placements), dict(known.founders)
+            groups = dict(known.shard_map.groups)
+            for group in sorted(touched):
+                placed = _placed(view, group)
+                if placed:
+                    placements[group], groups[group] = placed, _info(group, placed)
+                else:
+                    placements.pop(group, None)
+                    groups.pop(group, None)
+                row = view.view(FOUNDERS).get(U32.pack(group))
+                if row is None:
+                    founders.pop(group, None)
+                else:
+                    founders[group] = _founders_of(row)
+        self._touched = set()
+        nodes = {
+            NodeId(node.id): node for node in (_node_of(unpack(row)) for _, row in view.view(NODES).scan())
+        }
+        slot_rows = [row for _, row in view.view(SLOT_TABLE).scan()]
+        if known is None or slot_rows != self._slot_rows:
+            owners, epochs = _slots(view.view(SLOT_TABLE))
+            slots = tuple(owners), tuple(epochs)
+        else:
+            slots = known.shard_map.owners, known.shard_map.epochs
+        self._slot_rows = slot_rows
+        if known is None or self._has_new_access:
+            access = read_access(view.view(ACCESS).scan())
+            self._has_new_access = False
+        else:
+            access = known.access
+        settings = {key.decode(): unpack(row)[0] for key, row in view.view(SETTINGS).scan()}
+        expires = expiries(settings)
+        if expires != access.expires:
+            access = access._replace(expires=expires)
+        self.state = ClusterState(
+            ShardMap(facts.version, facts.cluster_id, facts.salt, nodes, groups, *slots),
+            facts.level, {node: _member_of(view, node) for node in nodes}, placements, founders,
+            facts.next_replica, facts.next_group, facts.next_move,
+            facts.founded_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
+            _moves(view), settings,
+            facts.next_node or max(nodes) + 1, access, facts.former_level or facts.level,
+        )
+        return True

@@ -1,0 +1,54 @@
+"""What the labels of nodes say besides what users set: their machines, and where else they serve.
+
+A node that has the versions 1 and 2 of the machine ``Auction`` has the label ``machine:Auction=1,2``, by
+which leaders know what all nodes can run. One that serves clients of another protocol has a label such as
+``service:etcd=10.0.0.1:2379``. Users cannot set such labels, since the names of theirs have no colon. """
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from quorate.shards.replica.system.state import Member, NodeState
+
+_MACHINE: Final = "machine:"
+_SERVICE: Final = "service:"
+
+Labels = tuple[tuple[str, str], ...]
+
+
+def whole_labels(
+    labels: Labels, machines: Mapping[str, Iterable[int]], services: Mapping[str, str]
+) -> Labels:
+    """A node's labels, with the versions of its machines and the addresses of its services in the place of
+    those that were recorded."""
+    own = {f"{_MACHINE}{name}": ",".join(map(str, versions)) for name, versions in machines.items()}
+    own.update({f"{_SERVICE}{name}": address for name, address in services.items()})
+    others = set_by_users(dict(labels))
+    return others if not own else tuple(sorted([*others, *own.items()]))
+
+
+def set_by_users(labels: Mapping[str, str]) -> Labels:
+    """The labels that came from ``--label``."""
+    return tuple(label for label in labels.items() if not label[0].startswith((_MACHINE, _SERVICE)))
+
+
+def service_of(labels: Labels, name: str) -> str:
+    """The address at which the node with these labels serves; empty if it does not."""
+    return dict(labels).get(f"{_SERVICE}{name}", "")
+
+
+def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
+    """The versions of each machine that all nodes have, except lost ones."""
+    found: dict[str, frozenset[int]] | None = None
+    for member in members:
+        if member.state == NodeState.LOST:
+            continue
+        here = {
+            name.removeprefix(_MACHINE): frozenset(map(int, versions.split(",")))
+            for name, versions in member.labels if name.startswith(_MACHINE)
+        }
+        found = here if found is None else {
+            name: versions & here[name] for name, versions in found.items() if name in here
+        }
+    return found or {}

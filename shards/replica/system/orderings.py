@@ -1,0 +1,33 @@
+"""The protocols that can order the logs of the data groups. Group 0 always uses Raft.
+
+A cluster keeps the protocol that it was founded or restored with.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.raftgroup.ordering import Ordering
+from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.types import Config, HardState, Index, LogReader, Membership, Random, ReplicaId
+from quorate.shards.replica.system.state import ClusterState, Setting
+
+RAFT: Final = "raft"
+NOPAXOS: Final = "nopaxos"
+
+
+def ordering_of(state: ClusterState | None) -> str:
+    """The protocol of the cluster's data groups."""
+    return RAFT if state is None else str(state.settings.get(Setting.ORDERING, RAFT))
+
+
+def open_replica(
+    ordering: str, replica: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
+    applied: Index, config: Config, random: Random, *, unsynced: bool = False,
+) -> Ordering:
+    """Opens a stored replica with the protocol that ``ordering`` names."""
+    if ordering == RAFT:
+        return Replica(replica, membership, hard_state, log, applied, config, random, unsynced=unsynced)
+    from quorate.raftgroup.nopaxos.replica import NoPaxosReplica  # which Raft's clusters do not load
+
+    return NoPaxosReplica(replica, membership, hard_state, log, applied, config, random, unsynced=unsynced)

@@ -1,0 +1,174 @@
+"""Which replicas belong on this node, and where the other replicas of their groups are, by group 0."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from typing import Final, NamedTuple
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.raftgroup.types import HardState, Index, Membership, ReplicaId
+from quorate.router.ring import rebalance
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredReplica
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.machine import SystemMachine
+from quorate.shards.replica.system.orderings import RAFT, ordering_of
+from quorate.shards.replica.system.records import state_query
+from quorate.shards.replica.system.state import ClusterState
+
+LEVEL_UNKNOWN: Final = 0
+"""The level of founders that have not all connected to this node."""
+_FIRST_EPOCH: Final = 1
+
+
+class Founding(NamedTuple):
+    """What the founding nodes agreed on. Node ids are 1, 2, … in the order of names."""
+
+    nodes: tuple[NodeInfo, ...]
+    groups: int
+    """Data groups, besides group 0."""
+    replicas: int
+    """Replicas of each data group. Group 0 has one on every founding node."""
+    together: bool = False
+    """Whether one node should lead all groups, instead of an even share for each."""
+    level: int = LEVEL_MIN
+    """The highest feature level that all nodes know, or ``LEVEL_UNKNOWN``."""
+    ordering: str = RAFT
+
+
+class MissingReplica(NamedTuple):
+    """A replica that belongs on this node and does not exist yet."""
+
+    stored: StoredReplica
+    """What it starts from."""
+    slots: list[int]
+    """The first slots of its group."""
+    leads_first: bool
+    """Whether it should become the group's first leader."""
+
+
+def machines_of(group: GroupId) -> Mapping[int, Machine]:
+    """The state machines of a group: only group 0 has the :class:`SystemMachine`."""
+    found = dict(machines())
+    if group == SYSTEM_GROUP:
+        found[SystemMachine.TYPE] = SystemMachine()
+    return found
+
+
+class Placement:
+    """The replicas of this node, and the nodes of others, by the cluster's state."""
+
+    __slots__ = (
+        "_cluster", "_machine", "_machines", "_revision", "_slots", "_system_nodes", "changed", "node",
+    )
+
+    def __init__(self, node: NodeId, cluster: KnownCluster) -> None:
+        self.node: Final = node
+        self._cluster: Final = cluster
+        self._system_nodes: dict[ReplicaId, NodeId] = {}
+        """The nodes of group 0's replicas, until this node has the cluster's state."""
+        self._machine = SystemMachine()
+        """That of this node's replica of group 0."""
+        self._machines: Final = machines()
+        """Those of the other groups. They keep no state, so the groups share them."""
+        self.changed: frozenset[GroupId] | None = None
+        """The groups whose placement may have changed by the last :meth:`refresh`; None: any."""
+        self._revision = -1
+        self._slots: dict[GroupId, list[int]] = {}
+        """The slots that each group got when the cluster was founded, while replicas are being created."""
+
+    def form(self, founding: Founding) -> StoredReplica:
+        """Takes the founders' agreement, and returns what this node's replica of group 0 starts from."""
+        self._system_nodes = {ReplicaId(node.id): node.id for node in founding.nodes}
+        return _new_replica(SYSTEM_GROUP, ReplicaId(self.node), tuple(self._system_nodes))
+
+    def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> StoredReplica:
+        """Takes the nodes of group 0's replicas, and returns what this node's new one starts from."""
+        self._system_nodes = dict(nodes)
+        return _new_replica(SYSTEM_GROUP, replica, ())
+
+    def refresh(self, applier: Applier) -> bool:
+        """Reads the state again if group 0, which ``applier`` has, has applied something. Returns whether the
+        state has changed."""
+        if applier.revision == self._revision:
+            return False
+        self._revision = applier.revision
+        applier.query(state_query())
+        known, state = self._cluster.state, self._machine.state
+        self._cluster.state = state
+        if state is None or (known is not None and known.shard_map.version == state.shard_map.version):
+            return False
+        self.changed = None if known is None else self._machine.changed
+        return True
+
+    def machines(self, group: GroupId) -> Mapping[int, Machine]:
+        """The state machines for a replica that opens here."""
+        if group != SYSTEM_GROUP:
+            return self._machines
+        found = machines_of(group)
+        machine = found[SystemMachine.TYPE]
+        if isinstance(machine, SystemMachine):
+            self._machine = machine
+        return found
+
+    def ordering(self, group: GroupId) -> str:
+        """The protocol for a replica that opens here."""
+        return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)
+
+    def nodes_of(self, group: GroupId) -> dict[ReplicaId, NodeId]:
+        """The nodes of the group's replicas, as far as known."""
+        state = self._cluster.state
+        if state is not None and group in state.placements:
+            return {placed.replica: placed.node for placed in state.placements[group]}
+        return dict(self._system_nodes) if group == SYSTEM_GROUP else {}
+
+    def lists(self, identity: ReplicaIdentity) -> bool:
+        """Whether the state places this replica on this node."""
+        state = self._cluster.state
+        placed = () if state is None else state.placements.get(identity.group, ())
+        return any(one.replica == identity.replica and one.node == self.node for one in placed)
+
+    def is_older_than(self, replica: ReplicaId) -> bool:
+        """Whether the state was made before the replica was placed anywhere."""
+        state = self._cluster.state
+        return state is None or replica >= state.next_replica
+
+    def missing(self, groups: Container[GroupId]) -> list[MissingReplica]:
+        """Replicas that the changed state places on this node and that are not in ``groups``."""
+        state = self._cluster.state
+        found: list[MissingReplica] = []
+        if state is None:
+            return found
+        for group in state.placements if self.changed is None else sorted(self.changed):
+            placements = state.placements.get(group, ())
+            mine = [placed.replica for placed in placements if placed.node == self.node]
+            if mine and group not in groups:
+                founders = state.founders_of(group)
+                stored = _new_replica(group, mine[0], founders if mine[0] in founders else ())
+                slots = self._first_slots(state, group)
+                found.append(MissingReplica(stored, slots, mine[0] == founders[0]))
+        self._slots.clear()
+        return found
+
+    def _first_slots(self, state: ClusterState, group: GroupId) -> list[int]:
+        """The slots that the group started with. Those it got or gave away later are in its log."""
+        if not 0 < group <= state.founded_groups:
+            return []
+        if not self._slots:
+            founded = [GroupId(number) for number in range(1, state.founded_groups + 1)]
+            self._slots = {number: [] for number in founded}
+            for slot, owner in enumerate(rebalance([None] * SLOTS, founded)):
+                self._slots[owner].append(slot)
+        return self._slots[group]
+
+
+def _new_replica(group: GroupId, replica: ReplicaId, members: tuple[ReplicaId, ...]) -> StoredReplica:
+    """What a new replica starts from. One that is no founder of its group starts without knowing any member:
+    it learns them from the log, or from a snapshot."""
+    return StoredReplica(
+        ReplicaIdentity(group, replica), Membership(incoming=members), HardState(), Index(0), _FIRST_EPOCH
+    )

@@ -1,0 +1,192 @@
+"""Quotas of namespaces, as settings in group 0.
+
+Nodes of an older release in a cluster of the same level know only the settings ``quota-`` and
+``over-quota-``, for keys. They ignore the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.operations import Refused
+from quorate.shards.replica.system.records import setting_record
+
+_QUOTA: Final = "quota-"
+"""With a namespace behind: how many keys it may have."""
+_OVER: Final = "over-quota-"
+"""With a namespace behind that has reached its quota of keys: the ids of its primitives, at most
+:data:`IDS_A_RECORD`."""
+_LIMITS: Final = "limits-"
+"""With a namespace behind: its other quotas, by kind."""
+_REACHED: Final = "reached-"
+"""With a namespace behind that has reached a quota: by kind, how much it had of what it has reached."""
+_IDS: Final = "ids-"
+"""With a number from 0 on, a hyphen and a namespace behind that has reached a quota: the ids of its
+primitives, in records of limited size."""
+_ALL: Final = (_QUOTA, _OVER, _LIMITS, _REACHED, _IDS)
+IDS_A_RECORD: Final = 1200
+"""A record's arguments have at most 16 KiB."""
+_ID_BYTES: Final = 10
+
+
+class Kind:
+    """What a quota can limit. The names are in records of group 0, and are options of ``quorate quota
+    set``."""
+
+    KEYS: Final = "keys"
+    BYTES: Final = "bytes"
+    WAITING: Final = "waiting_calls"
+    WATCHES: Final = "watches"
+
+
+KINDS: Final = (Kind.KEYS, Kind.BYTES, Kind.WAITING, Kind.WATCHES)
+STORING: Final = (Kind.KEYS, Kind.BYTES)
+"""Those that stop calls which may store something."""
+MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `compact`)"
+REMEDIES: Final[Mapping[str, str]] = {
+    Kind.KEYS: "remove some", Kind.BYTES: MAKES_ROOM,
+    Kind.WAITING: "try again when fewer wait", Kind.WATCHES: "end some",
+}
+"""What makes room."""
+
+
+class Over(NamedTuple):
+    """The calls that nodes refuse for a namespace that has reached a quota; None: they permit them."""
+
+    storing: Refused | None
+    """For calls that may store something new."""
+    waiting: Refused | None
+    """For calls that would wait."""
+    watching: Refused | None
+    """For new watches."""
+
+
+class Refusals(NamedTuple):
+    """Why the calls of namespaces that have reached a quota are refused."""
+
+    primitives: Mapping[PrimitiveId, Over]
+    """For each primitive of such a namespace."""
+    namespaces: Mapping[str, Refused]
+    """For each namespace that may get no new primitives."""
+
+
+def of_quotas(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings that concern quotas."""
+    return {name: value for name, value in settings.items() if name.startswith(_ALL)}
+
+
+def quota_records(settings: Mapping[str, Any], namespace: str, limits: Mapping[str, int]) -> list[bytes]:
+    """Encodes the records that give a namespace these quotas, by kind, and no others."""
+    others = {kind: limit for kind, limit in limits.items() if kind != Kind.KEYS}
+    records = [setting_record(_QUOTA + namespace, limits.get(Kind.KEYS))]
+    if others or _LIMITS + namespace in settings:
+        records.append(setting_record(_LIMITS + namespace, others or None))
+    return records
+
+
+def quotas(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
+    """The quotas of each namespace that has any, by kind."""
+    found: dict[str, dict[str, int]] = {}
+    for name, value in settings.items():
+        if name.startswith(_QUOTA):
+            found.setdefault(name.removeprefix(_QUOTA), {})[Kind.KEYS] = value
+        elif name.startswith(_LIMITS):
+            found.setdefault(name.removeprefix(_LIMITS), {}).update(value)
+    return found
+
+
+def reached_records(
+    settings: Mapping[str, Any], namespace: str, used: Mapping[str, int], ids: Collection[PrimitiveId]
+) -> list[bytes]:
+    """Encodes the records that a namespace with the primitives ``ids`` has reached the quotas in ``used``,
+    where it has that much. It is below all others. Returns only those that change something."""
+    wanted: dict[str, Any] = {}
+    if used:
+        encoded = sorted(id.to_bytes() for id in ids)
+        wanted[_REACHED + namespace] = dict(used)
+        for number, first in enumerate(range(0, len(encoded), IDS_A_RECORD)):
+            wanted[f"{_IDS}{number}-{namespace}"] = b"".join(encoded[first : first + IDS_A_RECORD])
+        if Kind.KEYS in used:
+            wanted[_OVER + namespace] = encoded[:IDS_A_RECORD]
+    present = {
+        name: value for name, value in settings.items()
+        if name in (_OVER + namespace, _REACHED + namespace) or _namespace_of_ids(name) == namespace
+    }
+    names = [*wanted, *(name for name in present if name not in wanted)]
+    return [
+        setting_record(name, wanted.get(name)) for name in names if wanted.get(name) != present.get(name)
+    ]
+
+
+def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
+    """The namespaces that have reached quotas: by kind, how much each had then; 0 if that is unknown."""
+    found: dict[str, dict[str, int]] = {}
+    for name, value in settings.items():
+        if name.startswith(_REACHED):
+            # A leader of group 0 with an older release changes only the setting for keys.
+            namespace = name.removeprefix(_REACHED)
+            is_over = _OVER + namespace in settings
+            used = {kind: at for kind, at in value.items() if kind != Kind.KEYS or is_over}
+            if used:
+                found.setdefault(namespace, {}).update(used)
+        elif name.startswith(_OVER):
+            found.setdefault(name.removeprefix(_OVER), {}).setdefault(Kind.KEYS, 0)
+    return found
+
+
+def _namespace_of_ids(name: str) -> str | None:
+    """The namespace whose ids a setting has; None for another setting."""
+    return name.removeprefix(_IDS).partition("-")[2] if name.startswith(_IDS) else None
+
+
+def _ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
+    """The primitives of a namespace that has reached a quota."""
+    yield from map(PrimitiveId.from_bytes, settings.get(_OVER + namespace, ()))
+    for name, value in settings.items():
+        if _namespace_of_ids(name) == namespace:
+            for at in range(0, len(value), _ID_BYTES):
+                yield PrimitiveId.from_bytes(value[at : at + _ID_BYTES])
+
+
+def refusals(settings: Mapping[str, Any]) -> Refusals:
+    """The calls that nodes refuse because of quotas."""
+    primitives: dict[PrimitiveId, Over] = {}
+    namespaces: dict[str, Refused] = {}
+    limits = quotas(settings)
+    for namespace, used in reached(settings).items():
+        limit = limits.get(namespace, {})
+        over = Over(*(
+            refusal(namespace, limit, used, kinds) for kinds in (STORING, (Kind.WAITING,), (Kind.WATCHES,))
+        ))
+        if over.storing is not None:
+            namespaces[namespace] = over.storing
+        if any(over):
+            primitives.update(dict.fromkeys(_ids(settings, namespace), over))
+    return Refusals(primitives, namespaces)
+
+
+def flag(kind: str) -> str:
+    """The option of ``quorate quota set`` for a kind."""
+    return f"--{kind.replace('_', '-')}"
+
+
+def refusal(
+    namespace: str, limits: Mapping[str, int], used: Mapping[str, int], kinds: Collection[str]
+) -> Refused | None:
+    """The refusal by the first of the quotas ``kinds`` that the namespace has reached; None if it may go
+    on."""
+    for kind in kinds:
+        limit, has = limits.get(kind), used.get(kind)
+        if limit is None or has is None or 0 < has < limit:  # The quota was raised since.
+            continue
+        argument = namespace or "''"
+        state = f"it has {has}" if has else "it has no room"
+        return Refused(
+            Code.QUOTA,
+            f"the namespace {namespace!r} has reached its quota of {limit} {kind.replace('_', ' ')}: {state}"
+            f"; {REMEDIES[kind]}, or raise the quota with `quorate quota set {argument} {flag(kind)} N`",
+        )
+    return None

@@ -1,0 +1,212 @@
+"""The records that change the cluster's state in group 0, and the queries for it.
+
+Only nodes send them. A record states its condition or can be repeated without harm, because a node that got
+no answer sends it again. ``CONDITION`` with a text means that nothing has changed, and why.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_ORDERINGS
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId, PrimitiveId, Revision
+from quorate.primitives.wire.records import Internal, Query, Read, Type, encode_internal
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.replica.system.access import (
+    EXPIRY,
+    AccessKind,
+    Grant,
+    Token,
+    encode_role,
+    encode_token,
+    encode_user,
+)
+from quorate.shards.replica.system.orderings import RAFT
+from quorate.shards.replica.system.state import Member, PlacedReplica
+
+SYSTEM_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))
+
+
+class SystemOp:
+    """Operations of the system machine. Never renumber."""
+
+    FOUND: Final = 1
+    NODE: Final = 2
+    LEVEL: Final = 3
+    """``[level]``: raises the cluster's level. All further operations need level 2."""
+    ADMIT: Final = 4
+    """``[name, client address, peer address, store id, state]``, labels in the body. Answers ``[node id,
+    replica id]``: the new node's, and that of its replica of group 0. A known store gets its old answer."""
+    MEMBER: Final = 5
+    """``[node, expected state, state, takes over]``, labels in the body."""
+    FORGET: Final = 6
+    """``[node]``: removes a node that has no replicas."""
+    PLACE: Final = 7
+    """``[group]``, with expected and new replicas in the body. Replica 0 stands for a new one."""
+    CREATE_GROUP: Final = 8
+    """``[expected id]``, with its nodes in the body, the preferred leader first. The group has no slots."""
+    DELETE_GROUP: Final = 9
+    """``[group]``: removes a group that has no slots."""
+    BEGIN_MOVE: Final = 10
+    """``[expected move id, source, target]``, with slots in the body."""
+    END_MOVE: Final = 11
+    """``[move, is done]``: the slots belong to the target, with their next epoch, or stay where they are."""
+    SETTING: Final = 12
+    """``[name, value]``: sets it, or removes it if the value is None."""
+    RECOVER: Final = 13
+    """``[node, cluster id, next group, next replica, report]``, with all groups, replicas and slots in the
+    body. Only ``shards/node/offline/recovering.py`` applies it, to the state of a node that does not run."""
+    ACCESS: Final = 14
+    """``[kind, name]``, with a row of :mod:`quorate.shards.replica.system.access` in the body, or nothing to
+    remove it. Needs level 4."""
+
+    STATE: Final = 17
+    """A query upon which the machine updates ``SystemMachine.state``. Only a node asks it, of its own
+    replica."""
+
+
+def _record(op: int, args: list[Any], body: bytes = b"") -> bytes:
+    return encode_internal(Internal(Type.SYSTEM, op, args, body))
+
+
+def node_row(node: NodeInfo) -> list[Any]:
+    """A node's fields, as they are stored."""
+    return [node.id, node.name, node.client_address, node.peer_address, node.store_id]
+
+
+def found_record(
+    cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
+    level: int = LEVEL_MIN, ordering: str = RAFT,
+) -> bytes:
+    """Encodes the record that founds a cluster, with ``groups`` data groups of ``replicas`` replicas each."""
+    rows = [node_row(node) for node in nodes]
+    extra: list[Any] = [together, level] if level > LEVEL_MIN else [True] if together else []
+    if ordering != RAFT:  # All founders have asked for it, so they know its level.
+        extra = [together, max(level, LEVEL_OF_ORDERINGS), ordering]
+    return _record(SystemOp.FOUND, [cluster_id, salt, groups, replicas, *extra], pack(rows))
+
+
+def node_record(node: NodeInfo) -> bytes:
+    """Encodes the record that updates a node's addresses."""
+    return _record(SystemOp.NODE, node_row(node))
+
+
+def level_record(level: int) -> bytes:
+    """Encodes the record that raises the cluster's level."""
+    return _record(SystemOp.LEVEL, [level])
+
+
+def admit_record(
+    name: str, client_address: str, peer_address: str, store_id: bytes, state: int,
+    labels: Iterable[tuple[str, str]] = (),
+) -> bytes:
+    """Encodes the record that admits a node."""
+    args = [name, client_address, peer_address, store_id, state]
+    return _record(SystemOp.ADMIT, args, _labels(labels))
+
+
+def member_record(expected: Member, wanted: Member) -> bytes:
+    """Encodes the record that changes what the cluster wants of a node."""
+    args = [expected.node, expected.state, wanted.state, wanted.takes_over]
+    return _record(SystemOp.MEMBER, args, _labels(wanted.labels))
+
+
+def _labels(labels: Iterable[tuple[str, str]]) -> bytes:
+    return pack([part for label in labels for part in label])
+
+
+def forget_record(node: NodeId) -> bytes:
+    """Encodes the record that removes a node without replicas."""
+    return _record(SystemOp.FORGET, [node])
+
+
+def place_record(
+    group: GroupId, expected: Sequence[PlacedReplica], wanted: Sequence[PlacedReplica]
+) -> bytes:
+    """Encodes the record that changes where a group's replicas belong."""
+    body = pack([[list(one) for one in rows] for rows in (expected, wanted)])
+    return _record(SystemOp.PLACE, [group], body)
+
+
+def create_group_record(expected: GroupId, nodes: Sequence[NodeId]) -> bytes:
+    """Encodes the record that creates a group without slots."""
+    return _record(SystemOp.CREATE_GROUP, [expected], pack(list(nodes)))
+
+
+def delete_group_record(group: GroupId) -> bytes:
+    """Encodes the record that removes a group without slots."""
+    return _record(SystemOp.DELETE_GROUP, [group])
+
+
+def begin_move_record(expected: int, source: GroupId, target: GroupId, slots: Sequence[int]) -> bytes:
+    """Encodes the record that begins to move slots."""
+    return _record(SystemOp.BEGIN_MOVE, [expected, source, target], struct.pack(f">{len(slots)}H", *slots))
+
+
+def slots_to_move(body: bytes) -> tuple[int, ...]:
+    """Decodes the slots that the body of a record from `begin_move_record` names."""
+    return struct.unpack(f">{len(body) // 2}H", body)
+
+
+def end_move_record(move: int, *, done: bool) -> bytes:
+    """Encodes the record that ends a move."""
+    return _record(SystemOp.END_MOVE, [move, done])
+
+
+def setting_record(name: str, value: Any) -> bytes:
+    """Encodes the record that changes a setting of the cluster."""
+    return _record(SystemOp.SETTING, [name, value])
+
+
+def switch_record(*, on: bool) -> bytes:
+    """Encodes the record that switches access control on or off."""
+    return _record(SystemOp.ACCESS, [AccessKind.SWITCH, ""], pack([]) if on else b"")
+
+
+def user_record(name: str, roles: Iterable[str] | None) -> bytes:
+    """Encodes the record that sets a user's roles; None: that removes the user with all tokens."""
+    return _record(SystemOp.ACCESS, [AccessKind.USER, name], b"" if roles is None else encode_user(roles))
+
+
+def role_record(name: str, grants: Iterable[Grant] | None) -> bytes:
+    """Encodes the record that sets what a role permits; None: that removes it."""
+    return _record(SystemOp.ACCESS, [AccessKind.ROLE, name], b"" if grants is None else encode_role(grants))
+
+
+def token_record(token: Token) -> bytes:
+    """Encodes the record that adds a token. It is refused if its user is gone."""
+    return _record(SystemOp.ACCESS, [AccessKind.TOKEN, token.id], encode_token(token))
+
+
+def expiry_record(token: str, expires_s: int | None) -> bytes:
+    """Encodes the record that sets when a token expires; None: that forgets it."""
+    return setting_record(EXPIRY + token, expires_s)
+
+
+def revoke_record(token: str) -> bytes:
+    """Encodes the record that removes the token with this id."""
+    return _record(SystemOp.ACCESS, [AccessKind.TOKEN, token])
+
+
+def recover_record(
+    node: NodeId, cluster_id: bytes, replicas: Mapping[GroupId, int], next_group: int, next_replica: int,
+    owners: Sequence[int], epochs: Sequence[int], report: list[Any],
+) -> bytes:
+    """Encodes the record that makes a node the whole cluster, with one replica of each group."""
+    numbers = [len(replicas)]
+    for group, replica in replicas.items():
+        numbers += (group, replica)
+    for owner, epoch in zip(owners, epochs, strict=True):
+        numbers += (owner, epoch)
+    body = struct.pack(f">{len(numbers)}I", *numbers)
+    return _record(SystemOp.RECOVER, [node, cluster_id, next_group, next_replica, report], body)
+
+
+def state_query() -> Query:
+    """The query that updates ``SystemMachine.state``."""
+    return Query(
+        GROUP_SLOT, 0, SYSTEM_ID, 0, Type.SYSTEM, SystemOp.STATE, Read.LINEARIZABLE, 0, [], b""
+    )

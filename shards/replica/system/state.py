@@ -1,0 +1,145 @@
+"""The cluster's state as each node reads it from its replica of group 0.
+
+It says what should be: which nodes there are, where each group's replicas belong, which slots are to move.
+Groups' leaders and nodes compare it with what is, and take the next step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.shardmap import ShardMap
+from quorate.shards.replica.system.access import NO_ACCESS, Access
+
+REPLICAS_DEFAULT: Final = 3
+"""Replicas of each group, unless the cluster has another setting."""
+SYSTEM_VOTERS_MAX: Final = 5
+"""Voters of group 0. Further nodes have learners of it."""
+
+
+
+class NodeState:
+    """What the cluster wants of a node. Never renumber."""
+
+    ACTIVE: Final = 0
+    SPARE: Final = 1
+    """It has no replicas but that of group 0, and takes over when a node is lost."""
+    LEAVING: Final = 2
+    """Its leaderships and replicas move away. Then it is forgotten."""
+    LOST: Final = 3
+    """It will never return. Its replicas are replaced."""
+
+
+NODE_STATES: Final = {
+    NodeState.ACTIVE: "active", NodeState.SPARE: "spare", NodeState.LEAVING: "leaving",
+    NodeState.LOST: "lost",
+}
+
+
+class ReplicaRole:
+    """What a replica should be. Never renumber."""
+
+    VOTER: Final = 0
+    LEARNER: Final = 1
+    LEAVING: Final = 2
+    """It is removed once the group can do without it."""
+
+
+class Setting:
+    """Names of the cluster's settings in group 0."""
+
+    PAUSED: Final = "paused"
+    """True: the balancer does nothing."""
+    REPLICAS: Final = "replicas"
+    """Replicas of each group."""
+    SPARE_AFTER: Final = "spare-after"
+    """Seconds."""
+    LEADERS: Final = "leaders"
+    """:data:`TOGETHER`: one node leads all groups."""
+    TOGETHER: Final = "together"
+    LEADER_ZONE: Final = "leader-zone"
+    """The zone whose nodes should lead the groups."""
+    ORDERING: Final = "ordering"
+    """The protocol of the data groups; Raft if it is not set. See ``orderings.py``."""
+    TIMING: Final = "timing"
+    """Election timeout and heartbeat interval, in milliseconds; see ``timing.py``."""
+    SLOTS: Final = "slots"
+    """``even``: slots are being evened out. The setting disappears when they are."""
+    BACKUP: Final = "backup"
+    """The last backup that the cluster saved by itself, or the one under way: ``node``, ``began``, ``ended``,
+    ``path``, ``bytes``, ``written`` and ``error``. ``saved``: when the last one that succeeded began."""
+    LOSS_ACCEPTED: Final = "loss-accepted"
+    """The ids of the nodes that ``member replace --accept-loss`` has given up."""
+    EMPTY: Final = "empty-group-"
+    """With a group's number behind: the group is to be removed, and its slots move to the group in the value,
+    or to all others for 0."""
+
+
+class Member(NamedTuple):
+    """A node, beyond its addresses in the shard map."""
+
+    node: NodeId
+    state: int = NodeState.ACTIVE
+    takes_over: NodeId = NodeId(0)
+    """The lost node whose replicas belong on this one; 0: none."""
+    labels: tuple[tuple[str, str], ...] = ()
+    """Names and values, such as ``zone`` and ``a``, in order."""
+
+
+class PlacedReplica(NamedTuple):
+    """A replica, and where it belongs."""
+
+    replica: ReplicaId
+    node: NodeId
+    role: int = ReplicaRole.VOTER
+
+
+class SlotMove(NamedTuple):
+    """Slots on their way from one group to another."""
+
+    id: int
+    source: GroupId
+    target: GroupId
+    slots: tuple[int, ...]
+
+
+class ClusterState(NamedTuple):
+    """One version of the state. Never changed."""
+
+    shard_map: ShardMap
+    """Its groups list all replicas, whatever their role, the preferred leader first."""
+    level: int
+    members: Mapping[NodeId, Member]
+    """All nodes of the shard map."""
+    placements: Mapping[GroupId, tuple[PlacedReplica, ...]]
+    founders: Mapping[GroupId, tuple[ReplicaId, ...]]
+    """The replicas that each group started with, for groups whose replicas have changed since."""
+    next_replica: int
+    """The state knows of no replica from this id on: a node that has one has seen a later state."""
+    next_group: int
+    next_move: int
+    founded_groups: int
+    """Groups 1 to this one got their slots when the cluster was founded. Later groups start without any."""
+    moves: Mapping[int, SlotMove]
+    settings: Mapping[str, Any]
+    next_node: int = 0
+    """The id of the next new node. A node with a lower id that is not in the state was removed."""
+    access: Access = NO_ACCESS
+    """Users and their rights. It stays the same object until they change."""
+    former_level: int = LEVEL_MIN
+    """The level of log entries that carry none: the cluster's level before it was raised to 5."""
+
+    def founders_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
+        """The replicas that the group started with. Each of them starts as a voter, all others as learners.
+        """
+        found = self.founders.get(group)
+        return found or tuple(placed.replica for placed in self.placements[group])
+
+
+def labels_of(flat: list[str]) -> tuple[tuple[str, str], ...]:
+    """Pairs of name and value from a flat list of both, ordered by name."""
+    return tuple(sorted(zip(flat[::2], flat[1::2], strict=True)))

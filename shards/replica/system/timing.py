@@ -1,0 +1,64 @@
+"""The cluster's election timeout and heartbeat interval, as a setting in group 0.
+
+No promise depends on them, only how soon a lost leader is replaced. So nodes may differ while they change,
+and nodes of older releases keep the defaults.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.limits import ELECTION_MS, ELECTION_MS_MAX
+from quorate.router.session.settings import shortest_timeout_ms
+from quorate.shards.replica.system.state import ClusterState, Setting
+
+STEP_MS: Final = 50
+"""Both are multiples of the engine's tick."""
+BEATS_MIN: Final = 4
+"""Heartbeats in an election timeout, at least."""
+
+
+class Timing(NamedTuple):
+    """A follower stands for election after one to two times ``election_ms`` without a heartbeat."""
+
+    election_ms: int = ELECTION_MS
+    heartbeat_ms: int = 100
+
+    @property
+    def patience(self) -> float:
+        """The factor for time limits that include round trips between nodes, or an election."""
+        return self.election_ms / ELECTION_MS
+
+    def objection(self) -> str:
+        """Why a cluster cannot use this; empty if it can."""
+        election, heartbeat = f"{self.election_ms / 1000:g} s", f"{self.heartbeat_ms / 1000:g} s"
+        if not ELECTION_MS <= self.election_ms <= ELECTION_MS_MAX:
+            allowed = f"{ELECTION_MS / 1000:g} to {ELECTION_MS_MAX / 1000:g} s"
+            return f"an election timeout is {allowed}, not {election}"
+        longest_ms = self.election_ms // BEATS_MIN // STEP_MS * STEP_MS
+        if not STEP_MS <= self.heartbeat_ms <= longest_ms:
+            return (
+                f"with an election timeout of {election}, a heartbeat interval is {STEP_MS / 1000:g} to "
+                f"{longest_ms / 1000:g} s, not {heartbeat}: change both together"
+            )
+        for value_ms in self:
+            if value_ms % STEP_MS:
+                return f"{value_ms / 1000:g} s is not a multiple of {STEP_MS / 1000:g} s"
+        return ""
+
+
+USUAL: Final = Timing()
+
+
+def timing_of(state: ClusterState | None) -> Timing:
+    """The cluster's timing; the usual one before the cluster has formed."""
+    found = None if state is None else state.settings.get(Setting.TIMING)
+    return USUAL if found is None else Timing(found[0], found[1])
+
+
+def describe_timing(timing: Timing) -> dict[str, float]:
+    """The fields for operators, in seconds."""
+    return {
+        "election_s": timing.election_ms / 1000, "heartbeat_s": timing.heartbeat_ms / 1000,
+        "session_timeout_min_s": shortest_timeout_ms(timing.election_ms) / 1000,
+    }

@@ -1,0 +1,112 @@
+"""Finds out which primitives, keys and clients keep a node busy.
+
+It takes one call from every few rounds, and counts it for all calls of these rounds. So the figures are
+estimates, which are close where it matters: with many calls.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.host.requests import command, query
+from quorate.primitives.wire.ids import GroupId, PrimitiveId
+from quorate.primitives.wire.operations import WANTED_KEY, Key, Refused
+from quorate.primitives.wire.records import Command, CommandBatch, Query
+from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
+
+WINDOW_US: Final = 10_000_000
+"""The figures are those of the last one to two windows."""
+ROUNDS: Final = 8
+"""One call is taken in so many rounds."""
+KINDS_MAX: Final = 10_000
+"""Calls that differ in primitive, key or client are counted apart, up to this number in a window."""
+
+
+class Sampled(NamedTuple):
+    """What calls have in common that are counted together."""
+
+    group: GroupId
+    type: int
+    primitive: PrimitiveId
+    key: bytes
+    """The key of a map or the like; empty: the call has none."""
+    session: bytes
+    """The client's session; empty for queries."""
+    connection: int
+    """The client's connection to this node, for queries; otherwise 0."""
+
+
+class Busiest:
+    """The samples of one node."""
+
+    __slots__ = ("_began_us", "_counts", "_draw", "_former", "_window")
+
+    def __init__(self) -> None:
+        self._counts: dict[Sampled, int] = {}
+        self._former: dict[Sampled, int] = {}
+        self._window = -1
+        self._began_us = -1
+        self._draw = 1
+
+    def draw(self, below: int) -> int:
+        """A number from 0 on that follows no pattern of the calls, yet is the same in each run."""
+        self._draw = (self._draw * 1103515245 + 12345) & 0x7FFFFFFF
+        return (self._draw >> 8) % below
+
+    def add_entry(self, now_us: int, group: GroupId, entry: ProposedEntry, entries: int) -> None:
+        """Takes a call from an entry. It stands for those of so many ``entries``."""
+        records = entry.records
+        record = records[self.draw(len(records))]
+        if isinstance(record, Command):
+            calls, args = 1, record.args
+        elif isinstance(record, CommandBatch):
+            calls, args = len(record.args), record.args[self.draw(len(record.args))]
+        else:
+            return  # The node's own, or a session's.
+        sampled = Sampled(
+            group, record.type, record.primitive, _key(record.type, record.op, args, is_query=False),
+            record.session_id, 0,
+        )
+        self._add(now_us, sampled, entries * len(records) * calls)
+
+    def add_query(self, now_us: int, group: GroupId, origin: Origin, asked: Query, queries: int) -> None:
+        """Takes a query, which stands for so many."""
+        key = _key(asked.type, asked.op, asked.args, is_query=True)
+        sampled = Sampled(group, asked.type, asked.primitive, key, b"", origin.connection)
+        self._add(now_us, sampled, queries)
+
+    def _add(self, now_us: int, sampled: Sampled, calls: int) -> None:
+        self._roll(now_us)
+        count = self._counts.get(sampled, 0)
+        if count or len(self._counts) < KINDS_MAX:
+            self._counts[sampled] = count + calls * ROUNDS
+
+    def _roll(self, now_us: int) -> None:
+        if self._began_us < 0:
+            self._began_us = now_us
+        window = now_us // WINDOW_US
+        if window != self._window:
+            self._former = self._counts if window == self._window + 1 else {}
+            self._counts = {}
+            self._window = window
+
+    def lately(self, now_us: int) -> tuple[dict[Sampled, int], float]:
+        """How many calls there were, by what they have in common, and in how many seconds."""
+        self._roll(now_us)
+        found = dict(self._former)
+        for sampled, count in self._counts.items():
+            found[sampled] = found.get(sampled, 0) + count
+        return found, max(1, min(now_us - self._began_us, WINDOW_US + now_us % WINDOW_US)) / 1_000_000
+
+
+def _key(type_: int, op: int, args: Sequence[Any], *, is_query: bool) -> bytes:
+    """The first key among the arguments; empty: there is none."""
+    try:
+        operation = query(type_, op) if is_query else command(type_, op)
+    except Refused:  # Another release has logged it.
+        return b""
+    for at, argument in enumerate((*operation.arguments, *operation.each)):
+        if at < len(args) and (argument is WANTED_KEY or isinstance(argument, Key)):
+            return bytes(args[at])
+    return b""

@@ -1,0 +1,300 @@
+"""What a node counts and times while it serves.
+
+The counts are plain integers. The metrics are made from them when an operator asks. The clock is read once
+for all calls that are answered together.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.binary import u32_at
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import (
+    ANSWER_HEADER,
+    Command,
+    CommandBatch,
+    EndSession,
+    Query,
+    Register,
+    Type,
+)
+from quorate.shards.replica.interfaces.effects import TracedCall
+from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.telemetry.busiest import ROUNDS, Busiest
+from quorate.shards.replica.telemetry.slow_calls import NEVER_US, SlowCalls, command_name, query_name
+from quorate.shards.replica.telemetry.traces import Traces, trace_id
+
+CODES: Final = 256
+BOUNDS_US: Final[Sequence[int]] = (  # Compiled code would build a plain tuple anew for each use.
+    250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
+    5_000_000,
+)
+"""Upper bounds of the buckets for durations."""
+REFUSALS: Final = Code.SESSION_LOST
+"""Codes from this one on are refusals."""
+
+
+class Durations:
+    """A histogram of durations."""
+
+    __slots__ = ("buckets", "sum_us")
+
+    def __init__(self) -> None:
+        self.buckets: Final = [0] * (len(BOUNDS_US) + 1)
+        self.sum_us = 0
+
+
+class CallCounts:
+    """The commands, or the queries, of one type."""
+
+    __slots__ = ("durations", "ok", "others")
+
+    def __init__(self) -> None:
+        self.ok = 0
+        """How many were OK."""
+        self.others: Final = [0] * CODES
+        """Further ones by the code of the answer. Some may be OK, too."""
+        self.durations: Final = Durations()
+
+    @property
+    def outcomes(self) -> list[int]:
+        """All by the code of the answer."""
+        found = list(self.others)
+        found[Code.OK] += self.ok
+        return found
+
+
+class _Served:
+    """Queries of one type that arrived and were answered together."""
+
+    __slots__ = ("arrived_us", "calls", "counts", "group", "origin", "query", "type")
+
+    def __init__(
+        self, group: GroupId, origin: Origin, query: Query, counts: CallCounts, arrived_us: int
+    ) -> None:
+        self.group: Final = group
+        self.type: Final = query.type
+        self.counts: Final = counts
+        self.arrived_us: Final = arrived_us
+        self.origin: Final = origin
+        """Of the first one."""
+        self.query: Final = query
+        self.calls = 1
+
+
+class Counts:
+    """The counts of one node since its start."""
+
+    __slots__ = (
+        "_above_us", "_answered", "_applied", "_bucket", "_clock", "_joining", "_settled", "_up_to_us",
+        "busiest", "commands", "elected", "entries", "leaderships_lost", "queries", "refused", "round_us",
+        "slow", "traces", "won",
+    )
+
+    def __init__(self, clock: Clock | None = None, slow_ms: int = 0) -> None:
+        """``clock``: None if nothing is timed. ``slow_ms``: see :class:`SlowCalls`."""
+        self._clock: Final = clock
+        self._applied: list[tuple[GroupId, ProposedEntry, CallCounts, int]] = []
+        """Entries that were applied since the last :meth:`settle`, with the number of their commands of a
+        type. An entry with several types is there once for each."""
+        self._answered: list[_Served] = []
+        """The queries that were answered since then."""
+        self._joining: _Served | None = None
+        """Those that the next one may join."""
+        self._bucket, self._above_us, self._up_to_us = 0, -1, BOUNDS_US[0]
+        """The bucket of the last duration, and its bounds: the next one mostly belongs there, too."""
+        self._settled = 0
+        self.busiest: Final = Busiest()
+        self.traces: Final = Traces()
+        self.slow: Final = SlowCalls(slow_ms)
+        self.round_us = 0
+        """When the present round began. The engine sets it."""
+        self.commands: Final[dict[int, CallCounts]] = {}
+        """By type: the commands that this node took as a leader, and applied."""
+        self.queries: Final[dict[int, CallCounts]] = {}
+        """By type: the queries that this node answered."""
+        self.refused: Final = [0] * CODES
+        """By code: the refusals that this node's own clients got."""
+        self.entries = 0
+        """Log entries applied here."""
+        self.elected = 0
+        """How often a group's replica here became its leader."""
+        self.leaderships_lost = 0
+        self.won: Final[set[GroupId]] = set()
+        """The groups of these elections since the journal took note of them."""
+
+    def summary(self) -> dict[str, int]:
+        """The sums, for the status."""
+        calls = [*self.commands.values(), *self.queries.values()]
+        return {
+            "calls": sum(sum(one.outcomes) for one in calls), "slow": self.slow.count,
+            "refused": sum(self.refused), "elections_won": self.elected,
+        }
+
+    def applied(self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]) -> None:
+        """Counts the commands of an entry that this node proposed, and that was just applied."""
+        last_type, total, counts = -1, 0, None
+        for at, record in enumerate(entry.records):
+            if isinstance(record, (Command, CommandBatch)):
+                type_: int = record.type
+            elif isinstance(record, (Register, EndSession)):
+                type_ = Type.SESSION
+            else:
+                continue  # The node's own records.
+            if type_ != last_type or counts is None:  # An entry mostly has commands of one type.
+                if counts is not None:
+                    self._applied.append((group, entry, counts, total))
+                last_type, total = type_, 0
+                counts = self.commands.get(type_)
+                if counts is None:
+                    counts = self.commands[type_] = CallCounts()
+            answer = answers[at]
+            if answer is not None and answer[0] == Code.OK:
+                counts.ok += 1
+                total += 1
+            else:
+                total += count_outcomes(counts.others, answer)
+        if counts is not None:
+            self._applied.append((group, entry, counts, total))
+
+    def answered(
+        self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int
+    ) -> None:
+        """Counts a query that was just answered."""
+        served = self._joining
+        if (
+            served is not None and served.arrived_us == arrived_us and served.group == group
+            and served.type == query.type
+        ):
+            served.calls += 1
+            counts = served.counts
+        else:
+            type_: int = query.type
+            found = self.queries.get(type_)
+            if found is None:
+                found = self.queries[type_] = CallCounts()
+            counts = found
+            served = _Served(group, origin, query, counts, arrived_us)
+            self._answered.append(served)
+            # Samples and traces need each query.
+            is_sampled = (self._settled + 1) % ROUNDS == 0
+            self._joining = None if is_sampled or self.traces.are_expected else served
+        if answer[0] == Code.OK:
+            counts.ok += 1
+        else:
+            counts.others[answer[0]] += 1
+
+    def settle(self) -> None:
+        """Times everything that was applied or answered since the last call. Call it when the answers leave.
+        """
+        applied, answered = self._applied, self._answered
+        if applied:
+            self._applied = []
+        if answered:
+            self._answered, self._joining = [], None
+        elif not applied:
+            return
+        now_us = self.round_us if self._clock is None else self._clock.monotonic_us()
+        self._settled += 1
+        if self._settled % ROUNDS == 0:
+            self._sample(now_us, applied, answered)
+        limit_us = self.slow.limit_us
+        are_traced, trace = self.traces.are_expected, ""
+        last_entry: ProposedEntry | None = None
+        for group, entry, counts, total in applied:
+            duration_us = now_us - entry.arrived_us
+            if not self._above_us < duration_us <= self._up_to_us:
+                self._find_bucket(duration_us)
+            durations = counts.durations
+            durations.buckets[self._bucket] += total
+            durations.sum_us += duration_us * total
+            if entry is last_entry:
+                continue
+            last_entry = entry
+            if are_traced:
+                trace = self._trace_entry(group, entry, now_us)
+            if duration_us >= limit_us:
+                self.slow.add_entry(group, entry, now_us, trace)
+        trace = ""
+        for served in answered:
+            arrived_us = served.arrived_us
+            duration_us = now_us - arrived_us
+            if not self._above_us < duration_us <= self._up_to_us:
+                self._find_bucket(duration_us)
+            durations = served.counts.durations
+            durations.buckets[self._bucket] += served.calls
+            durations.sum_us += duration_us * served.calls
+            if are_traced:
+                trace = self._trace_query(served, now_us)
+            if duration_us >= limit_us:
+                self.slow.add_query(
+                    served.group, served.query, served.calls, arrived_us, self.round_us, now_us, trace
+                )
+
+    def _sample(
+        self, now_us: int, applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
+        answered: Sequence[_Served],
+    ) -> None:
+        """Takes one of these calls, to find out what keeps the node busy."""
+        number = len(applied) + len(answered)
+        at = self.busiest.draw(number)
+        if at < len(applied):
+            group, entry, _, _ = applied[at]
+            self.busiest.add_entry(now_us, group, entry, number)
+        else:
+            served = answered[at - len(applied)]
+            self.busiest.add_query(now_us, served.group, served.origin, served.query, number)
+
+    def _find_bucket(self, duration_us: int) -> None:
+        bucket = self._bucket = bisect_left(BOUNDS_US, duration_us)
+        self._above_us = BOUNDS_US[bucket - 1] if bucket else -1
+        self._up_to_us = BOUNDS_US[bucket] if bucket < len(BOUNDS_US) else NEVER_US
+
+    def _trace_entry(self, group: GroupId, entry: ProposedEntry, now_us: int) -> str:
+        """Tells what became of an entry's traced calls. Returns the first one's trace, or an empty text."""
+        found, committed_us = "", entry.committed_us or now_us
+        steps = (
+            ("propose", entry.proposed_us), ("sync", min(entry.synced_us or committed_us, committed_us)),
+            ("commit", committed_us), ("apply", now_us),
+        )
+        for at, origin in enumerate(entry.origins):
+            contexts = self.traces.pop(origin.connection, origin.request)
+            if contexts:
+                found = found or trace_id(contexts[0])
+                self.traces.served(TracedCall(
+                    contexts, command_name(entry.records[at]), group, len(entry.records), entry.arrived_us,
+                    steps,
+                ))
+        return found
+
+    def _trace_query(self, served: _Served, now_us: int) -> str:
+        contexts = self.traces.pop(served.origin.connection, served.origin.request)
+        if not contexts:
+            return ""
+        steps = (("wait", max(self.round_us, served.arrived_us)), ("read", now_us))
+        name = query_name(served.query)
+        self.traces.served(TracedCall(contexts, name, served.group, 1, served.arrived_us, steps))
+        return trace_id(contexts[0])
+
+
+def count_outcomes(outcomes: list[int], answer: bytes | None) -> int:
+    """Adds the codes in an answer, which may be that of a batch, to ``outcomes``. Returns their number. None:
+    the reply is deferred."""
+    code = Code.PENDING if answer is None else answer[0]
+    if answer is None or (code != Code.BATCH and code != Code.BATCH_OK):
+        outcomes[code] += 1
+        return 1
+    count = int(ANSWER_HEADER.unpack_from(answer)[1])
+    if code == Code.BATCH_OK:
+        outcomes[Code.OK] += count
+        return count
+    at = ANSWER_HEADER.size
+    for _ in range(count):
+        outcomes[answer[at + 4]] += 1
+        at += 4 + u32_at(answer, at)
+    return count

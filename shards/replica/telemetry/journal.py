@@ -1,0 +1,160 @@
+"""What a node remembers of its last minutes, for the dashboards: what happened, and its load in each second.
+
+It is in memory only, and has no name, key or value of users.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.shards.replica.system.state import NODE_STATES, ClusterState, Setting
+from quorate.shards.replica.telemetry.counts import BOUNDS_US, Counts
+
+EVENTS_KEPT: Final = 256
+SLOW_KEPT: Final = 128
+SECONDS_KEPT: Final = 300
+SECOND_MS: Final = 1000
+GROUPS_NAMED_MAX: Final = 8
+_BUCKETS: Final = len(BOUNDS_US) + 1
+
+
+class Happening(NamedTuple):
+    """Something that happened."""
+
+    number: int
+    """Of this node's start, ascending."""
+    at_ms: int
+    kind: str
+    fields: Mapping[str, Any]
+
+
+class Second(NamedTuple):
+    """The load of a second."""
+
+    number: int
+    span_ms: int
+    """It may have been longer, while the node slept."""
+    calls: tuple[int, ...]
+    """The calls that ended, by the bucket of their duration."""
+    refused: int
+
+
+class Journal:
+    """The journal of one node."""
+
+    __slots__ = (
+        "_before", "_counts", "_events", "_is_disk_full", "_next", "_refused", "_seconds", "_since_ms",
+        "_slow", "_state",
+    )
+
+    def __init__(self, counts: Counts, now_ms: int) -> None:
+        self._counts: Final = counts
+        self._events: Final[deque[Happening]] = deque(maxlen=EVENTS_KEPT)
+        self._slow: Final[deque[Happening]] = deque(maxlen=SLOW_KEPT)
+        """Apart from the events, since a slow disk causes many."""
+        self._seconds: Final[deque[Second]] = deque(maxlen=SECONDS_KEPT)
+        self._next = 0
+        self._since_ms = now_ms
+        self._before = [0] * _BUCKETS
+        self._refused = 0
+        self._state: ClusterState | None = None
+        self._is_disk_full = False
+        self.add(now_ms, "started")
+
+    def add(self, now_ms: int, kind: str, **fields: Any) -> None:
+        """Notes an event."""
+        self._next += 1
+        self._events.append(Happening(self._next, now_ms, kind, fields))
+
+    def add_slow(self, now_ms: int, lines: Iterable[Mapping[str, Any]]) -> None:
+        """Notes slow calls, as the node logs them."""
+        for line in lines:
+            self._next += 1
+            self._slow.append(Happening(self._next, now_ms, "slow", line))
+
+    def tick(self, now_ms: int, *, is_disk_full: bool = False) -> None:
+        """Call it several times a second. ``is_disk_full``: the node takes no new data."""
+        if is_disk_full is not self._is_disk_full:
+            self._is_disk_full = is_disk_full
+            self.add(now_ms, "disk full" if is_disk_full else "disk has space")
+        span_ms = now_ms - self._since_ms
+        if span_ms < SECOND_MS:
+            return
+        self._since_ms = now_ms
+        counts = self._counts
+        sums = [0] * _BUCKETS
+        for by_type in (counts.commands, counts.queries):
+            for calls in by_type.values():
+                buckets = calls.durations.buckets
+                for at in range(_BUCKETS):
+                    sums[at] += buckets[at]
+        refused = sum(counts.refused)
+        self._next += 1
+        ended = tuple([sums[at] - self._before[at] for at in range(_BUCKETS)])
+        self._seconds.append(Second(self._next, span_ms, ended, refused - self._refused))
+        self._before, self._refused = sums, refused
+        if counts.won:
+            self.add(now_ms, "leads", groups=sorted(counts.won)[:GROUPS_NAMED_MAX], count=len(counts.won))
+            counts.won.clear()
+
+    def state_changed(self, now_ms: int, state: ClusterState) -> None:
+        """Notes what is new in the cluster's state. All nodes note the same."""
+        before, self._state = self._state, state
+        if before is None or before is state:
+            return
+        nodes, former = state.shard_map.nodes, before.shard_map.nodes
+        for node, member in state.members.items():
+            known = before.members.get(node)
+            if known is None:
+                self.add(now_ms, "joined", node=nodes[node].name)
+            elif known.state != member.state:
+                self.add(now_ms, "state", node=nodes[node].name, state=NODE_STATES[member.state])
+        for node in before.members:
+            if node not in state.members:
+                self.add(now_ms, "removed", node=former[node].name)
+        for move in state.moves.values():
+            if move.id not in before.moves:
+                self.add(
+                    now_ms, "move", slots=len(move.slots), source=int(move.source), target=int(move.target)
+                )
+        for move in before.moves.values():
+            if move.id not in state.moves:
+                self.add(
+                    now_ms, "moved", slots=len(move.slots), source=int(move.source), target=int(move.target)
+                )
+        self._compare_groups(now_ms, before, state)
+        if before.level != state.level:
+            self.add(now_ms, "level", level=state.level)
+        paused = bool(state.settings.get(Setting.PAUSED))
+        if paused is not bool(before.settings.get(Setting.PAUSED)):
+            self.add(now_ms, "paused" if paused else "resumed")
+
+    def _compare_groups(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
+        if before.placements is state.placements:
+            return
+        created = [int(group) for group in state.placements if group not in before.placements]
+        removed = [int(group) for group in before.placements if group not in state.placements]
+        for kind, groups in (("groups added", created), ("groups removed", removed)):
+            if groups and SYSTEM_GROUP not in groups:
+                self.add(now_ms, kind, groups=groups[:GROUPS_NAMED_MAX], count=len(groups))
+
+    def describe(self, now_ms: int, after: int) -> dict[str, Any]:
+        """Everything after the entry ``after``, as plain values. ``last`` is the number to go on with."""
+        return {
+            "last": self._next,
+            "events": _told(now_ms, after, self._events), "slow": _told(now_ms, after, self._slow),
+            "seconds": [
+                [second.number, second.span_ms, list(second.calls), second.refused]
+                for second in self._seconds if second.number > after
+            ],
+        }
+
+
+def _told(now_ms: int, after: int, found: Iterable[Happening]) -> list[dict[str, Any]]:
+    return [
+        {"number": one.number, "ms_ago": max(0, now_ms - one.at_ms), "kind": one.kind, **one.fields}
+        for one in found if one.number > after
+    ]

@@ -1,0 +1,120 @@
+"""Notes calls that take long, for the log."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorate.primitives.host.requests import NAMES, command, query
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import Command, CommandBatch, Query, Record
+from quorate.shards.replica.interfaces.requests import ProposedEntry
+
+WINDOW_US: Final = 10_000_000
+NOTED_MAX: Final = 10
+"""Lines for the log in each window. Further calls are counted."""
+NEVER_US: Final = 1 << 61  # Compiled code compares larger integers slowly.
+_NONE: Final[Sequence[dict[str, Any]]] = ()
+
+
+class SlowCalls:
+    """The slow calls of a node. It notes what they did and where their time went, but no name, key or value.
+    """
+
+    __slots__ = ("_began_us", "_left_out", "_lines", "_noted", "count", "limit_us")
+
+    def __init__(self, slow_ms: int) -> None:
+        """``slow_ms``: how long a slow call takes, at least; 0: none is slow."""
+        self.limit_us: Final = slow_ms * 1000 if slow_ms else NEVER_US
+        self.count = 0
+        """Slow calls since the start."""
+        self._lines: list[dict[str, Any]] = []
+        self._noted = 0
+        """Lines in the present window."""
+        self._left_out = 0
+        self._began_us = 0
+        """When the present window began."""
+
+    def take(self, now_us: int) -> Sequence[dict[str, Any]]:
+        """Returns the lines for the log since the last call."""
+        if not self._noted:
+            return _NONE
+        if now_us - self._began_us >= WINDOW_US:
+            if self._left_out:
+                self._lines.append({"left_out": self._left_out})
+            self._noted = self._left_out = 0
+        if not self._lines:
+            return _NONE
+        lines, self._lines = self._lines, []
+        return lines
+
+    def add_entry(self, group: GroupId, entry: ProposedEntry, now_us: int, trace: str = "") -> None:
+        """Notes the calls of an entry that was just applied. They went through the log together. ``trace``:
+        that of one of them."""
+        origins = entry.origins
+        calls = [record for at, record in enumerate(entry.records) if origins[at].node]
+        if not calls:
+            return  # The node's own records.
+        first, count = calls[0], 0
+        for record in calls:
+            count += len(record.args) if isinstance(record, CommandBatch) else 1
+        committed_us = entry.committed_us or now_us
+        sync_us = max(0, min(entry.synced_us or committed_us, committed_us) - entry.written_us)
+        self._add(count, now_us, trace, {
+            "operation": command_name(first), "group": int(group), "calls": count,
+            "total_ms": _ms(now_us - entry.arrived_us),
+            "queue_ms": _ms(entry.proposed_us - entry.arrived_us),
+            "sync_ms": _ms(sync_us),
+            "replication_ms": _ms(committed_us - entry.proposed_us - sync_us),
+            "apply_ms": _ms(now_us - committed_us),
+        })
+
+    def add_query(
+        self, group: GroupId, asked: Query, calls: int, arrived_us: int, began_us: int, now_us: int,
+        trace: str = "",
+    ) -> None:
+        """Notes queries that were answered between ``began_us`` and ``now_us``. ``asked``: the first."""
+        began_us = max(began_us, arrived_us)
+        self._add(calls, now_us, trace, {
+            "operation": query_name(asked), "group": int(group), "calls": calls,
+            "total_ms": _ms(now_us - arrived_us), "wait_ms": _ms(began_us - arrived_us),
+            "read_ms": _ms(now_us - began_us),
+        })
+
+    def _add(self, calls: int, now_us: int, trace: str, line: dict[str, Any]) -> None:
+        if trace:
+            line["trace"] = trace
+        self.count += calls
+        if not self._noted:
+            self._began_us = now_us
+        if self._noted < NOTED_MAX:
+            self._noted += 1
+            self._lines.append(line)
+        else:
+            self._left_out += calls
+
+
+def _ms(duration_us: int) -> float:
+    return round(duration_us / 1000, 1)
+
+
+def command_name(record: Record) -> str:
+    """The type and the operation of a client's record, as in ``map put``."""
+    if isinstance(record, (Command, CommandBatch)):
+        return _name(record.type, record.op, is_query=False)
+    return "session"
+
+
+def query_name(asked: Query) -> str:
+    """The same for a query."""
+    return _name(asked.type, asked.op, is_query=True)
+
+
+def _name(type_: int, op: int, *, is_query: bool) -> str:
+    """The type and the operation, as in ``map put``."""
+    try:
+        operation = query(type_, op) if is_query else command(type_, op)
+    except Refused:  # A former leader of another release has logged it.
+        return NAMES.get(type_, str(type_))
+    return f"{NAMES[type_]} {operation.name.lower()}"

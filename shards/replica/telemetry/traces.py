@@ -1,0 +1,90 @@
+"""Calls that clients trace: which ones they are, and what a node has to tell about them.
+
+A client announces a traced request before it sends it. Until the request is served, its context stays here.
+Then the node gets a :class:`TracedCall` with all times, of which it makes spans. Without traced calls, this
+costs one check in a round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorate.primitives.errors import ProtocolError
+from quorate.router.wire.frames import FrameKind, malformed
+from quorate.shards.replica.interfaces.effects import TracedCall
+
+CONTEXT_BYTES: Final = 25
+"""A trace id of 16 bytes, the id of the client's span of 8 bytes, and the flags of W3C Trace Context."""
+WAITING_MAX: Final = 4096
+"""Contexts that wait for their calls. More push out the oldest, whose calls were most likely refused."""
+_TRACE_ID_BYTES: Final = 16
+_NONE: Final[tuple[bytes, ...]] = ()
+
+
+class Traces:
+    """The traced calls of a node."""
+
+    __slots__ = ("_done", "_waiting", "are_exported")
+
+    def __init__(self) -> None:
+        self._waiting: Final[dict[tuple[int, int], tuple[bytes, ...]]] = {}
+        """By connection and request."""
+        self._done: list[TracedCall] = []
+        self.are_exported = False
+        """Whether the node makes spans. Otherwise only the log of slow calls names traces."""
+
+    @property
+    def are_expected(self) -> bool:
+        """Whether a traced call may be on its way."""
+        return bool(self._waiting)
+
+    def announce(self, connection: int, items: Sequence[Any]) -> None:
+        """Takes the envelope of a TRACES frame. Raises :class:`ProtocolError`."""
+        for item in items:
+            if (
+                type(item) is not list or len(item) != 2 or type(item[0]) is not int
+                or type(item[1]) is not bytes or len(item[1]) != CONTEXT_BYTES
+            ):
+                raise malformed(FrameKind.TRACES, items)
+            self.add(connection, item[0], (item[1],))
+
+    def add(self, connection: int, request: int, contexts: tuple[bytes, ...]) -> None:
+        """Notes that a request is traced."""
+        key = (connection, request)
+        self._waiting[key] = self._waiting.get(key, _NONE) + contexts
+        if len(self._waiting) > WAITING_MAX:
+            del self._waiting[next(iter(self._waiting))]
+
+    def pop(self, connection: int, request: int) -> tuple[bytes, ...]:
+        """Returns the contexts of a request, and forgets them."""
+        return self._waiting.pop((connection, request), _NONE)
+
+    def served(self, call: TracedCall) -> None:
+        """A traced request was served."""
+        if self.are_exported:
+            self._done.append(call)
+
+    def take(self) -> Sequence[TracedCall]:
+        """Returns what was served since the last call."""
+        if not self._done:
+            return ()
+        done, self._done = self._done, []
+        return done
+
+
+def trace_id(context: bytes) -> str:
+    """The trace's id, as logs show it."""
+    return context[:_TRACE_ID_BYTES].hex()
+
+
+def encode_contexts(contexts: Sequence[bytes]) -> bytes:
+    """Joins contexts for another node."""
+    return b"".join(contexts)
+
+
+def decode_contexts(data: bytes) -> tuple[bytes, ...]:
+    """Splits what :func:`encode_contexts` has joined. Raises :class:`ProtocolError`."""
+    if not data or len(data) % CONTEXT_BYTES:
+        raise ProtocolError(f"{len(data)} bytes of trace contexts; each has {CONTEXT_BYTES}")
+    return tuple(data[at : at + CONTEXT_BYTES] for at in range(0, len(data), CONTEXT_BYTES))

@@ -1,0 +1,434 @@
+"""The rules by which the listed nodes found a cluster, once and only once.
+
+Every node of ``--cluster`` begins with a new store, which has a random id. A node that knows the store ids of
+all listed nodes records them durably as the *founding set*, and announces it. The cluster forms when all
+nodes have announced the same set, or when a node learns from another one that it has formed.
+
+So a store can be part of one cluster at most: it announces one set only, and a set needs all of its stores.
+
+A store that is not in the set never takes part. This excludes a node whose directory was emptied: if its new
+store voted under the old name, it could undo votes and writes that the old store had acknowledged. Nodes that
+were started with different ``--cluster``, ``--groups``, ``--replicas``, ``--leaders`` or ``--ordering`` do
+not found a cluster either.
+
+The rules are a state machine without input or output; :class:`FoundingRecord` keeps what must be durable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, Protocol
+
+from quorate.primitives.errors import InvariantViolation, ProtocolError
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.orderings import RAFT
+from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
+from quorate.shards.runtime.peers.handshake import decode_items
+
+_NO_ADMISSION: Final = (
+    'it can only join as a new node, with --join: see "Replace a node" in docs/operations.md'
+)
+NODES_MAX: Final = 64
+"""Nodes that a statement may list."""
+
+FoundingSet = tuple[tuple[str, bytes], ...]
+"""Name and store id of every founding node, ordered by name."""
+
+
+class ListMismatch(Exception):
+    """The store was founded with other nodes than ``--cluster`` lists now."""
+
+
+class FoundingRecord(Protocol):
+    """What a node's directory remembers about the founding."""
+
+    @property
+    def store_id(self) -> bytes:
+        """The store's id, 16 bytes, durable."""
+
+    @property
+    def founding(self) -> dict[str, bytes] | None:
+        """The recorded founding set: store ids by node name. None if there is none yet."""
+
+    def record_founding(self, stores: Mapping[str, bytes]) -> None:
+        """Records the founding set, durably. It can never change. Blocks for a sync."""
+
+
+class NodeRecord(FoundingRecord, Protocol):
+    """What it remembers about the node's place in its cluster."""
+
+    @property
+    def admission(self) -> bytes | None:
+        """What the node learned when it joined its cluster, see ``membership.py``. None for a founding node.
+        """
+
+    def record_admission(self, admission: bytes) -> None:
+        """Records, durably, that the node joined a cluster. Blocks for a sync. Raises ``OSError``."""
+
+    def unbind(self) -> None:
+        """Lets another node use the directory, since no cluster has admitted this one. Raises ``OSError``."""
+
+    def mark_removed(self, reason: str) -> None:
+        """Records, durably, that the cluster has removed this node, so that the directory never opens again.
+        Raises ``OSError``."""
+
+    def raise_level(self, level: int) -> None:
+        """Records the cluster's feature level, durably, unless it is known. From then on, programs that do
+        not know the level refuse the directory. Blocks for a sync. Raises ``OSError``."""
+
+
+class Started(NamedTuple):
+    """The options that a node was started with."""
+
+    name: str
+    client_address: str
+    peer_address: str
+    cluster: tuple[tuple[str, str], ...]
+    """Name and peer address of every founding node, ordered by name."""
+    groups: int
+    replicas: int
+    together: bool
+    """Whether one node leads all groups."""
+    data: str
+    """The node's directory, for messages."""
+    ordering: str = RAFT
+
+
+class Statement(NamedTuple):
+    """What a node tells each peer when they connect, and again after every change. The field order is that of
+    the protocol."""
+
+    name: str
+    store_id: bytes
+    client_address: str
+    peer_address: str
+    cluster: tuple[tuple[str, str], ...]
+    groups: int
+    replicas: int
+    founding_set: FoundingSet
+    """Empty until the node has recorded one."""
+    formed: bool
+    clients: tuple[tuple[str, str], ...]
+    """Names of nodes, and the addresses at which clients reach them, as far as known."""
+    age_ms: int
+    """Time since the process started. If two nodes were started differently, the younger one stops."""
+    together: bool = False
+    ordering: str = RAFT
+
+
+class Compatibility(NamedTuple):
+    """Whether two nodes can work together, and if not, which of them has to stop."""
+
+    i_stop: bool
+    they_stop: bool
+    reason: str
+    """Why they cannot work together; empty if they can."""
+
+    @property
+    def accepted(self) -> bool:
+        """Whether they can work together."""
+        return not self.reason
+
+
+ACCEPTED: Final = Compatibility(False, False, "")
+
+
+def encode_statement(statement: Statement) -> bytes:
+    """A FOUNDING frame."""
+    further = 2 if statement.ordering != RAFT else int(statement.together)
+    return frame(PeerFrameKind.FOUNDING, pack(_listed(statement)[: len(_TYPES) + further]))
+
+
+def _listed(value: Any) -> Any:
+    return [_listed(part) for part in value] if isinstance(value, tuple) else value
+
+
+_TYPES: Final = [str, bytes, str, str, list, int, int, list, bool, list, int]
+"""Types of a statement's items. ``together`` and ``ordering`` are only sent as far as they are set."""
+
+
+def decode_statement(payload: bytes) -> Statement:
+    """The statement in a FOUNDING frame. Raises :class:`ProtocolError`."""
+    items = decode_items(payload)
+    types = [*_TYPES, bool, str][: max(len(items), len(_TYPES))]
+    if [type(item) for item in items] != types:
+        raise ProtocolError("malformed founding statement")
+    items[4], items[7], items[9] = _pairs(items[4], str), _pairs(items[7], bytes), _pairs(items[9], str)
+    statement = Statement(*items)
+    stores = (statement.store_id, *(store for _, store in statement.founding_set))
+    if any(len(store) != 16 for store in stores):
+        raise ProtocolError("a founding statement has a store id of a wrong length")
+    names = [name for name, _ in statement.cluster]
+    founders = [name for name, _ in statement.founding_set]
+    if names != sorted(set(names)) or (founders and founders != names):
+        raise ProtocolError("a founding statement's lists of nodes do not match")
+    return statement
+
+
+def _pairs(rows: list[Any], kind: type) -> tuple[tuple[str, Any], ...]:
+    if len(rows) > NODES_MAX or any(
+        type(row) is not list or [type(part) for part in row] != [str, kind] for row in rows
+    ):
+        raise ProtocolError("malformed list in a founding statement")
+    return tuple((name, value) for name, value in rows)
+
+
+def compare(mine: Statement, theirs: Statement) -> Compatibility:
+    """Whether two nodes can work together. Both nodes come to the same result, each from its own side."""
+    if mine.formed and theirs.formed:
+        same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
+        return ACCEPTED if same else _two_clusters(mine, theirs)
+    if mine.formed:
+        reason = _why_outside(theirs, mine)
+        return Compatibility(False, bool(reason), reason)
+    if theirs.formed:
+        reason = _why_outside(mine, theirs)
+        return Compatibility(bool(reason), False, reason)
+    difference = _difference(mine, theirs)
+    if difference:
+        # A node that has recorded a founding set stays; otherwise the younger one stops.
+        i_stop = (bool(mine.founding_set), mine.age_ms, mine.name) < (
+            bool(theirs.founding_set), theirs.age_ms, theirs.name
+        )
+        return Compatibility(i_stop, not i_stop, difference)
+    if mine.founding_set and theirs.founding_set:
+        same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
+        return ACCEPTED if same else _two_sets(mine, theirs)
+    if mine.founding_set and not _has_store_of(mine, theirs):
+        return Compatibility(False, True, _replaced_store(theirs, mine))
+    if theirs.founding_set and not _has_store_of(theirs, mine):
+        return Compatibility(True, False, _replaced_store(mine, theirs))
+    return ACCEPTED
+
+
+def _names(founding_set: FoundingSet) -> tuple[str, ...]:
+    return tuple(name for name, _ in founding_set)
+
+
+def _has_store_of(member: Statement, other: Statement) -> bool:
+    """Whether the founding set of ``member`` has the store of ``other``."""
+    return (other.name, other.store_id) in member.founding_set
+
+
+def _why_outside(other: Statement, member: Statement) -> str:
+    """Why a node that has not formed does not belong to the cluster of ``member``; empty if it does."""
+    names = _names(member.founding_set)
+    if other.name not in names:
+        founders = ", ".join(names)
+        return f"{other.name} is not one of the nodes that founded the cluster ({founders}); {_NO_ADMISSION}"
+    if not _has_store_of(member, other):
+        return _replaced_store(other, member)
+    if tuple(name for name, _ in other.cluster) != names:
+        return _difference(other, member)
+    if other.founding_set != member.founding_set:
+        return (
+            f"{member.name} has formed the cluster with {other.name}, but the store of {other.name} has no "
+            f"record of it, so it has lost data; {_NO_ADMISSION}"
+        )
+    return _difference(other._replace(cluster=member.cluster), member)
+
+
+def _replaced_store(other: Statement, member: Statement) -> str:
+    return (
+        f"{member.name} knows {other.name} with another store: its directory was emptied or replaced, and a "
+        f"new store must not vote under an old name; {_NO_ADMISSION}"
+    )
+
+
+def _difference(one: Statement, other: Statement) -> str:
+    """The first option that differs between the two, in a line that is the same on both nodes; else empty."""
+    first, second = sorted((one, other))
+    for flag, left, right in (
+        ("--cluster", _cluster_text(first.cluster), _cluster_text(second.cluster)),
+        ("--groups", first.groups, second.groups),
+        ("--replicas", first.replicas, second.replicas),
+        ("--leaders", leaders_text(first.together), leaders_text(second.together)),
+        ("--ordering", first.ordering, second.ordering),
+    ):
+        if left != right:
+            return (
+                f"the founding nodes must agree: {first.name} has {flag} {left}, "
+                f"{second.name} has {flag} {right}"
+            )
+    return ""
+
+
+def leaders_text(together: bool) -> str:
+    """The value of ``--leaders``."""
+    return "together" if together else "spread"
+
+
+def _cluster_text(cluster: tuple[tuple[str, str], ...]) -> str:
+    return ",".join(f"{name}={address}" for name, address in cluster)
+
+
+def _two_clusters(mine: Statement, theirs: Statement) -> Compatibility:
+    first, second = sorted((mine.name, theirs.name))
+    return Compatibility(False, False, f"{first} and {second} belong to different clusters")
+
+
+def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
+    """Neither set can form, since each needs the store that has announced the other one."""
+    first, second = sorted((mine.name, theirs.name))
+    reason = (
+        f"{first} and {second} recorded different founding sets, since a node's directory was replaced "
+        "during the founding; the cluster cannot form: empty the directories of all its nodes and start again"
+    )
+    return Compatibility(True, True, reason)
+
+
+class Founder:
+    """One node's part in the founding of its cluster."""
+
+    def __init__(self, started: Started, record: FoundingRecord, *, formed: bool) -> None:
+        """``formed``: whether the store has a replica of group 0. Raises :class:`ListMismatch` if the store
+        was founded with other nodes than ``started`` lists, and :class:`StoreDamaged` if its founding set is
+        missing."""
+        self._started: Final = started
+        self._record: Final = record
+        self._names: Final = tuple(name for name, _ in started.cluster)
+        self._stores: dict[str, bytes] = {started.name: record.store_id}
+        """Store ids of the connected nodes."""
+        self._clients: dict[str, str] = {started.name: started.client_address}
+        self._announced: dict[str, FoundingSet] = {}
+        """Founding sets that peers have announced."""
+        self.levels: Final = {started.name: OWN_LEVELS}
+        """The feature levels that each node knows, of nodes that have connected."""
+        self.formed = formed
+        """Whether the cluster has formed, as far as this node knows."""
+        self.changes = 0
+        """Counts changes of the statement, after which peers need the new one."""
+        self.cluster_id: Final = b""
+        """Founders learn it from group 0."""
+        if formed and record.founding is None:
+            raise StoreDamaged(f"{started.data} has a replica of group 0, but no record of the founding")
+        if record.founding is not None and tuple(sorted(record.founding)) != self._names:
+            raise ListMismatch(
+                f"{started.data} was founded with nodes {', '.join(sorted(record.founding))}; "
+                f"--cluster lists {', '.join(self._names)}"
+            )
+        self._advance()
+
+    @property
+    def founding_set(self) -> FoundingSet:
+        """The recorded founding set; empty if there is none yet."""
+        stores = self._record.founding
+        return () if stores is None else tuple(sorted(stores.items()))
+
+    def statement(self, age_ms: int) -> Statement:
+        """This node's current statement, ``age_ms`` after its start."""
+        started = self._started
+        return Statement(
+            started.name, self._record.store_id, started.client_address, started.peer_address,
+            started.cluster, started.groups, started.replicas, self.founding_set, self.formed,
+            tuple(sorted(self._clients.items())), age_ms, started.together, started.ordering,
+        )
+
+    def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
+        """Whether this node can work with the sender of a statement. Changes nothing."""
+        return compare(self.statement(age_ms), theirs)
+
+    def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
+        """Takes the statement of a connected peer. Blocks for a sync if this completes the founding set."""
+        result = self.compare(theirs, age_ms)
+        if not result.accepted:
+            return result
+        for name, address in (*theirs.clients, (theirs.name, theirs.client_address)):
+            if name in self._names and name != self._started.name:
+                self._clients[name] = address
+        if theirs.founding_set:
+            self._announced[theirs.name] = theirs.founding_set
+            if not self.founding_set:
+                # The peer has heard from all nodes. Another set could only differ, and then neither would
+                # form.
+                self._record_set(dict(theirs.founding_set))
+        self._stores[theirs.name] = theirs.store_id
+        if theirs.formed:
+            self._form()
+        self._advance()
+        return result
+
+    def disconnected(self, name: str) -> None:
+        """A peer's connection is gone. It may return with another store, but its announced set stays
+        valid."""
+        self._stores.pop(name, None)
+
+    def founding(self) -> Founding:
+        """The nodes and options of the cluster, once it has formed."""
+        stores = dict(self.founding_set)
+        if not self.formed:
+            raise InvariantViolation("the cluster has not formed")
+        peers = dict(self._started.cluster)
+        nodes = tuple(
+            NodeInfo(NodeId(number), name, self._clients.get(name, ""), peers[name], stores[name])
+            for number, name in enumerate(self._names, start=1)
+        )
+        highest = [self.levels[name].highest for name in self._names if name in self.levels]
+        level = min(highest) if len(highest) == len(nodes) else LEVEL_UNKNOWN
+        started = self._started
+        return Founding(nodes, started.groups, started.replicas, started.together, level, started.ordering)
+
+    def node_of(self, name: str, store_id: bytes) -> NodeId:
+        """The id of a founding node, by its name and store; 0 for any other node."""
+        founders = self.founding_set
+        found = (name, store_id)
+        return NodeId(founders.index(found) + 1 if found in founders else 0)
+
+    def _advance(self) -> None:
+        if not self.founding_set and all(name in self._stores for name in self._names):
+            self._record_set({name: self._stores[name] for name in self._names})
+        mine = self.founding_set
+        others = (name for name in self._names if name != self._started.name)
+        if mine and all(self._announced.get(name) == mine for name in others):
+            self._form()
+
+    def _record_set(self, stores: dict[str, bytes]) -> None:
+        self._record.record_founding(stores)
+        self.changes += 1
+
+    def _form(self) -> None:
+        if not self.formed:
+            self.formed = True
+            self.changes += 1
+
+
+class Joined:
+    """The part of :class:`Founder` for a node that joined the cluster after the founding."""
+
+    def __init__(
+        self, name: str, store_id: bytes, client_address: str, peer_address: str, cluster_id: bytes
+    ) -> None:
+        self.formed: Final = True
+        self.changes: Final = 0
+        self.levels: Final[dict[str, Levels]] = {}
+        self.cluster_id: Final = cluster_id
+        self._statement: Final = Statement(
+            name, store_id, client_address, peer_address, (), 1, 1, (), True, (), 0
+        )
+
+    def statement(self, age_ms: int) -> Statement:
+        """This node's statement, ``age_ms`` after its start."""
+        return self._statement._replace(age_ms=age_ms)
+
+    def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
+        """Refuses a node that does not know the cluster: only founders can tell whether it belongs to it."""
+        mine = self._statement.name
+        return Compatibility(
+            False, False, f"{mine} joined the cluster later and cannot help {theirs.name} to find it"
+        )
+
+    def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
+        """Refuses such a node."""
+        return self.compare(theirs, age_ms)
+
+    def node_of(self, name: str, store_id: bytes) -> NodeId:
+        """Returns 0, since a node that joined later meets founders only after they know their ids."""
+        return NodeId(0)
+
+    def disconnected(self, name: str) -> None:
+        """Nothing depends on who is connected."""

@@ -1,0 +1,177 @@
+"""The handshake of two nodes: the first frames of a connection, and their checks. No input or output.
+
+The node that dials sends HELLO, and the other one replies WELCOME, with the same fields, or REFUSED. Then
+each sends a FOUNDING frame, see ``bootstrap.py``. If both nodes accept, the connection is up.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
+from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.system.levels import FORMER_LEVELS, Levels
+
+PEER_VERSION: Final = 2
+"""Version of the protocol between nodes."""
+HELLO_BYTES_MAX: Final = UNAUTHENTICATED_FRAME_BYTES_MAX
+FOUNDING_BYTES_MAX: Final = ENVELOPE_BYTES_MAX
+"""Largest frame between WELCOME and the end of the handshake."""
+HANDSHAKE_S: Final = 5.0
+"""The longest time for a handshake."""
+REFUSAL_CHARS_MAX: Final = 800
+FORM_REFUSED: Final = "a greeting of another form"
+"""With this text, the release a58100e refuses a HELLO with levels. The next one must have the former form."""
+_REQUIRED: Final = 7
+"""Fields of HELLO and WELCOME that every release sends."""
+
+
+class Purpose:
+    """Why a node dials."""
+
+    CARRY: Final = 0
+    """For all traffic between the two nodes. The node whose name sorts lower dials."""
+    PROBE: Final = 1
+    """Only to compare how the two nodes were started. Either may dial."""
+    JOIN: Final = 2
+    """To be admitted to the cluster. The sender does not know the receiver's name."""
+
+
+class Feature:
+    """What a node can receive, as bits. A node ignores bits that it does not know. Never renumber."""
+
+    PACING: Final = 1
+    """The frames PIECE and MARK."""
+
+
+class Hello(NamedTuple):
+    """The content of HELLO and WELCOME."""
+
+    version: int
+    purpose: int
+    name: str
+    expected: str
+    """The name that the sender expects the receiver to have."""
+    store_id: bytes
+    boot_id: bytes
+    """Drawn at each start of a node."""
+    cluster_id: bytes
+    """Empty if the sender does not know it yet."""
+    levels: Levels = FORMER_LEVELS
+    """The feature levels that the sender's program knows."""
+    node: int = 0
+    """The sender's node id. 0 if it does not know that yet, or its release does not tell it."""
+    features: int = 0
+    """The bits of :class:`Feature` that the sender has."""
+
+
+class RefusalCode:
+    """What a refused node has to do."""
+
+    STOP: Final = "go"
+    """It stops, with the text as its message, unless it belongs to a cluster that has formed."""
+    DISCONNECT: Final = "part"
+    """It closes the connection, goes on and tries again."""
+    REMOVED: Final = "removed"
+    """It is no longer part of the cluster, and stops for good."""
+    UPGRADE: Final = "upgrade"
+    """Its release does not know the cluster's feature level, so it stops."""
+
+
+class Refusal(NamedTuple):
+    """Why a node refuses the connection."""
+
+    code: str
+    text: str
+
+
+class PeerRefused(Exception):
+    """Ends a connection between two nodes, but not the node. ``by_peer``: the other node refused it."""
+
+    def __init__(self, refusal: Refusal, *, by_peer: bool = False) -> None:
+        super().__init__(refusal.text)
+        self.refusal: Final = refusal
+        self.by_peer: Final = by_peer
+
+
+def encode_hello(kind: int, hello: Hello) -> bytes:
+    """A HELLO or WELCOME frame. Without levels and node id it has the form that all releases accept."""
+    is_former = hello.levels == FORMER_LEVELS and not hello.node
+    more = [] if is_former else [list(hello.levels), hello.node, hello.features]
+    return frame(kind, pack([*hello[:_REQUIRED], *more]))
+
+
+def decode_hello(payload: bytes) -> Hello:
+    """The content of a HELLO or WELCOME frame. Raises :class:`ProtocolError`, also for another version."""
+    items = decode_items(payload)
+    if not items or type(items[0]) is not int:
+        raise ProtocolError("a HELLO or WELCOME without a version")
+    if items[0] != PEER_VERSION:
+        older = "that node" if items[0] < PEER_VERSION else "this node"
+        raise ProtocolError(
+            f"that node uses version {items[0]} of the peer protocol, this node version {PEER_VERSION}: "
+            f"upgrade {older}"
+        )
+    # A later release may add fields, and a former one sends only the required ones.
+    if [type(item) for item in items[:_REQUIRED]] != [int, int, str, str, bytes, bytes, bytes]:
+        raise ProtocolError("malformed HELLO or WELCOME")
+    levels, node = items[_REQUIRED : _REQUIRED + 2] if len(items) > _REQUIRED + 1 else (FORMER_LEVELS, 0)
+    if type(levels) is list and [type(level) for level in levels] == [int, int]:
+        levels = Levels(*levels)
+    if type(levels) is not Levels or type(node) is not int or node < 0:
+        raise ProtocolError("malformed levels or node id in a HELLO or WELCOME")
+    features = items[_REQUIRED + 2] if len(items) > _REQUIRED + 2 else 0
+    if type(features) is not int or features < 0:
+        raise ProtocolError("malformed features in a HELLO or WELCOME")
+    hello = Hello(*items[:_REQUIRED])._replace(levels=levels, node=node, features=features)
+    if hello.purpose not in (Purpose.CARRY, Purpose.PROBE, Purpose.JOIN):
+        raise ProtocolError(f"a HELLO or WELCOME with the unknown purpose {hello.purpose}")
+    if (len(hello.store_id), len(hello.boot_id)) != (16, 16) or len(hello.cluster_id) not in (0, 16):
+        raise ProtocolError("a HELLO or WELCOME with an id of a wrong length")
+    return hello
+
+
+def decode_items(payload: bytes) -> list[Any]:
+    """The items of a control frame between nodes. Raises :class:`ProtocolError`."""
+    try:
+        return unpack(payload)
+    except ValueError as error:
+        raise ProtocolError(f"malformed frame: {error}") from None
+
+
+def encode_refused(refusal: Refusal) -> bytes:
+    """A REFUSED frame. The sender then closes the connection."""
+    return frame(PeerFrameKind.REFUSED, pack([refusal.code, refusal.text[:REFUSAL_CHARS_MAX]]))
+
+
+def decode_refused(payload: bytes) -> Refusal:
+    """The content of a REFUSED frame, with the text on one line. Raises :class:`ProtocolError`."""
+    items = decode_items(payload)
+    if [type(item) for item in items] != [str, str]:
+        raise ProtocolError("malformed REFUSED")
+    code, text = items
+    shown = "".join(character if character.isprintable() else " " for character in text)
+    return Refusal(code, shown[:REFUSAL_CHARS_MAX])
+
+
+def objection(mine: Hello, theirs: Hello, *, dialled: bool) -> Refusal | None:
+    """Why this node refuses the connection, or None. ``dialled``: whether this node has dialled. Both nodes
+    check, and either can refuse."""
+    is_joining = theirs.purpose == Purpose.JOIN
+    if theirs.boot_id == mine.boot_id or (theirs.name == mine.name and not is_joining):
+        return Refusal(RefusalCode.DISCONNECT, f"{mine.name} has reached itself: the address is its own")
+    if theirs.expected != mine.name and not is_joining:
+        return Refusal(RefusalCode.DISCONNECT, f"this is node {mine.name}, not {theirs.expected}")
+    if dialled and theirs.name != mine.expected:
+        return Refusal(RefusalCode.DISCONNECT, f"at the address of {mine.expected} is node {theirs.name}")
+    if theirs.purpose == Purpose.CARRY and not dialled and theirs.name > mine.name:
+        return Refusal(RefusalCode.DISCONNECT, f"{mine.name} has to dial {theirs.name}, not the reverse")
+    if mine.cluster_id and theirs.cluster_id and mine.cluster_id != theirs.cluster_id:
+        theirs_hex, mine_hex = theirs.cluster_id.hex(), mine.cluster_id.hex()
+        return Refusal(
+            RefusalCode.STOP if is_joining else RefusalCode.DISCONNECT,
+            f"{theirs.name} belongs to cluster {theirs_hex}, {mine.name} to {mine_hex}",
+        )
+    return None

@@ -1,0 +1,198 @@
+"""How a new node gets into a cluster: it asks members until one has had group 0 admit it.
+
+:func:`ask_to_join` is the new node's part, and :class:`Admitting` that of the member. The exchange may be
+repeated at any time: a store that the cluster knows gets the same ids again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence, Set
+from functools import partial
+from random import Random
+from typing import Final, Protocol
+
+import trio
+
+from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.links.dialing import NO_ANSWER, plain_reason
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import Network
+from quorate.router.links.tlslink import dial_secured
+from quorate.router.tls.certificates import Credentials
+from quorate.shards.logs import log
+from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.system.records import admit_record
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.runtime.peers.handshake import (
+    FOUNDING_BYTES_MAX,
+    HANDSHAKE_S,
+    Hello,
+    PeerRefused,
+    Refusal,
+    RefusalCode,
+    decode_hello,
+    decode_refused,
+    encode_hello,
+)
+from quorate.shards.runtime.peers.link import Frames
+from quorate.shards.runtime.peers.membership import (
+    Admission,
+    JoinRequest,
+    admission,
+    decode_admission,
+    encode_request,
+    objection_to_asking,
+    objection_to_joining,
+    objection_to_taking_name,
+)
+from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, address_text
+
+CONNECT_S: Final = 2.0
+PAUSE_S_MAX: Final = 1.0
+ADMIT_S: Final = 4.0
+"""The longest time in which a member tries to have a node admitted. The node then asks again."""
+_RETRY_S: Final = 0.1
+_FORMER_RELEASE: Final = "unknown purpose"
+"""In the refusal of a release that cannot admit nodes."""
+
+
+async def ask_to_join(
+    network: Network, members: Sequence[Address], hello: Hello, request: JoinRequest, random: Random, *,
+    insist: bool, credentials: Credentials | None = None,
+) -> Admission | None:
+    """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
+    None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if
+    it has removed it."""
+    pause_s = _RETRY_S
+    logged: set[str] = set()
+    while True:
+        for address in members:
+            reply = await _ask(network, address, hello, request, credentials)
+            if isinstance(reply, Admission):
+                return reply
+            text = f"{address_text(address)}: {reply.text}"
+            if reply.code == RefusalCode.REMOVED:
+                raise NodeRemoved(reply.text)
+            if reply.code != RefusalCode.DISCONNECT:
+                raise StartError(f"this node cannot join: {reply.text}")
+            if insist and text not in logged:
+                logged.add(text)
+                log.warning("cannot join yet", reason=text)
+        if not insist:
+            return None
+        await trio.sleep(pause_s * random.uniform(0.5, 1.0))
+        pause_s = min(2 * pause_s, PAUSE_S_MAX)
+
+
+async def _ask(
+    network: Network, address: Address, hello: Hello, request: JoinRequest, credentials: Credentials | None
+) -> Admission | Refusal:
+    """Asks one member. Returns its reply, or why there is none."""
+    reply: Admission | Refusal = Refusal(RefusalCode.DISCONNECT, NO_ANSWER)
+    found = None
+    with trio.move_on_after(CONNECT_S + (HANDSHAKE_S if credentials else 0)):
+        try:
+            found = await dial_secured(partial(network.dial, *address), network, credentials, address[0])
+        except OSError as error:
+            reply = Refusal(RefusalCode.DISCONNECT, plain_reason(error))
+    if found is None:
+        return reply
+    link = SocketLink(*found)
+    try:
+        with trio.move_on_after(HANDSHAKE_S):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(link.run)
+                reply = await _converse(link, hello, request)
+                nursery.cancel_scope.cancel()
+    finally:
+        link.close()
+    return reply
+
+
+async def _converse(link: SocketLink, hello: Hello, request: JoinRequest) -> Admission | Refusal:
+    frames = Frames(link)
+    try:
+        link.send(encode_hello(PeerFrameKind.HELLO, hello))
+        kind, payload = await frames.next()
+        if kind == PeerFrameKind.WELCOME:
+            if (objection := objection_to_asking(hello, decode_hello(payload))) is not None:
+                return objection
+            frames.allow(FOUNDING_BYTES_MAX)
+            link.send(frame(PeerFrameKind.JOIN, encode_request(request)))
+            kind, payload = await frames.next()
+            if kind == PeerFrameKind.ADMITTED:
+                return decode_admission(payload)
+        if kind != PeerFrameKind.REFUSED:
+            raise ProtocolError(f"a frame of kind {kind} as the reply to a node that wants to join")
+        refusal = decode_refused(payload)
+    except LinkLost as error:
+        return Refusal(RefusalCode.DISCONNECT, str(error))
+    except ProtocolError as error:
+        text = f"this is no port for nodes: give the address of --peer, not that of --listen ({error})"
+        return Refusal(RefusalCode.DISCONNECT, text)
+    if _FORMER_RELEASE in refusal.text:
+        text = "the cluster runs a release that cannot admit nodes: upgrade it first"
+        return Refusal(RefusalCode.STOP, text)
+    return refusal
+
+
+class SystemGroup(Protocol):
+    """What :class:`Admitting` needs of the engine."""
+
+    @property
+    def cluster(self) -> ClusterState | None:
+        """The cluster's state as this node knows it."""
+
+    def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
+        """Asks group 0 to log a record. ``answered`` gets the code and the result."""
+
+
+class Admitting:
+    """Asks group 0 to admit the nodes that ask this one."""
+
+    def __init__(self, engine: SystemGroup, up: Callable[[], Set[NodeId]], wake: Callable[[], None]) -> None:
+        """``up`` returns this node and its connected peers. ``wake`` tells the engine's driver that there is
+        something in the inbox."""
+        self._up: Final = up
+        self._engine: Final = engine
+        self._wake: Final = wake
+
+    async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
+        """Admits the node. Raises :class:`PeerRefused`."""
+        refusal = objection_to_joining(self._engine.cluster, hello)
+        if refusal is not None:
+            raise PeerRefused(refusal)
+        record = admit_record(
+            hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
+            request.labels,
+        )
+        with trio.move_on_after(ADMIT_S):
+            while True:
+                state = self._engine.cluster
+                if state is not None and (refusal := objection_to_taking_name(state, hello, self._up())):
+                    raise PeerRefused(refusal)
+                code, result = await self._propose(record)
+                state = self._engine.cluster
+                if code == Code.OK and state is not None:
+                    node, replica = unpack(result)
+                    return admission(state, NodeId(node), ReplicaId(replica))
+                if code == Code.CONDITION:
+                    raise PeerRefused(Refusal(RefusalCode.STOP, result.decode()))
+                await trio.sleep(_RETRY_S)
+        raise PeerRefused(Refusal(RefusalCode.DISCONNECT, "no leader of group 0 can be reached"))
+
+    async def _propose(self, record: bytes) -> tuple[int, bytes]:
+        done = trio.Event()
+        answers: list[tuple[int, bytes]] = []
+
+        def answered(code: int, result: bytes) -> None:
+            answers.append((code, result))
+            done.set()
+
+        self._engine.propose(record, answered)
+        self._wake()
+        await done.wait()
+        return answers[0]

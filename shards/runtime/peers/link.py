@@ -1,0 +1,202 @@
+"""One connection to a peer, once it is up, and the frames that arrive on a connection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, NoReturn
+
+import trio
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.links.link import SocketLink
+from quorate.router.wire.frames import Splitter
+from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
+from quorate.shards.replica.messages.wire import PIECE_HEADER, PeerFrameKind, frame
+from quorate.shards.runtime.peers.handshake import HELLO_BYTES_MAX
+from quorate.shards.runtime.peers.queue import QUEUED_BYTES_MAX, TURN_BYTES_MIN, PeerQueue
+from quorate.shards.runtime.peers.window import Window
+
+_PING: Final = frame(PeerFrameKind.PING, b"")
+_RECEIPT_BYTES: Final = 8
+_QUIET_BYTES: Final = 16 << 10
+"""A connection that carries less in a beat has nothing waiting in its link."""
+_MEASURE_BEATS: Final = 10
+
+
+class Pieces:
+    """The sections of which only some pieces have arrived."""
+
+    __slots__ = ("_bytes", "_sections")
+
+    def __init__(self) -> None:
+        self._sections: Final[dict[int, bytearray]] = {}
+        self._bytes = 0
+
+    def add(self, payload: bytes) -> bytes | None:
+        """Takes a PIECE frame, and returns the section that it completes. Raises :class:`ProtocolError`."""
+        size = len(payload) - PIECE_HEADER.size
+        if size <= 0:
+            raise ProtocolError("a PIECE is cut off")
+        lane, is_last = PIECE_HEADER.unpack_from(payload)
+        if not is_last and size < TURN_BYTES_MIN:  # This bounds the number of sections.
+            raise ProtocolError(f"a PIECE of only {size} bytes does not end its section")
+        section = self._sections.setdefault(lane, bytearray())
+        section.extend(memoryview(payload)[PIECE_HEADER.size :])
+        self._bytes += size
+        if len(section) > PEER_FRAME_BYTES_MAX or self._bytes > QUEUED_BYTES_MAX:
+            raise ProtocolError("the pieces of unfinished sections are too large")
+        if not is_last:
+            return None
+        del self._sections[lane]
+        self._bytes -= len(section)
+        return bytes(section)
+
+
+class PeerLink:
+    """A connection that is up."""
+
+    __slots__ = (
+        "_carried_bytes", "_congested", "_is_congested", "_measures_in", "backlog", "ended", "link", "name",
+        "pieces", "queue", "received_bytes", "sends", "silent_beats",
+    )
+
+    def __init__(
+        self, name: str, link: SocketLink, congested: Callable[[str, bool], object], *, is_paced: bool = False
+    ) -> None:
+        """``congested`` is called with the name when too many answers wait, and when few are left.
+        ``is_paced``: whether the peer has the feature ``PACING``."""
+        self._congested: Final = congested
+        self._is_congested = False
+        self.name: Final = name
+        self.link: Final = link
+        self.queue: Final = PeerQueue(link, Window(trio.current_time) if is_paced else None)
+        self.pieces: Final = Pieces()
+        self.backlog = trio.Event()
+        """Set when the queue waits for the socket."""
+        self.ended = ""
+        """Why this node closes the connection; empty while it does not."""
+        self.received_bytes = 0
+        self._carried_bytes = 0
+        self._measures_in = 0
+        """Beats until the round trip is measured again."""
+        self.sends = 0
+        self.silent_beats = 0
+
+    def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
+        """Sends one round's sections. Queues those that the connection cannot take yet."""
+        self.queue.put(sections)
+        self._check_queue()
+
+    def marked(self) -> None:
+        """Answers a MARK."""
+        window = self.queue.window
+        round_trip_us = 0 if window is None else window.round_trip_us
+        self.link.send(frame(PeerFrameKind.RECEIPT, round_trip_us.to_bytes(_RECEIPT_BYTES, "big")))
+
+    def confirmed(self, payload: bytes) -> None:
+        """Takes a RECEIPT, and sends what waited for it. Raises :class:`ProtocolError`."""
+        if len(payload) != _RECEIPT_BYTES:
+            raise ProtocolError(f"a RECEIPT of {len(payload)} bytes")
+        self.queue.confirmed(int.from_bytes(payload, "big"))
+        if not self.queue.is_empty:
+            self.queue.pump()
+            self._check_queue()
+
+    def _check_queue(self) -> None:
+        if not self.queue.is_empty:
+            if self.link.queued_bytes:  # Otherwise the queue waits for a RECEIPT.
+                self.backlog.set()
+            if self.queue.is_overflowing:
+                self.end("it does not read its input")
+        if self._is_congested or self.queue.answer_bytes:
+            self._tell_congestion()
+
+    def _tell_congestion(self) -> None:
+        limit = CONGESTED_BYTES // 4 if self._is_congested else CONGESTED_BYTES
+        if (self.queue.answer_bytes > limit) is not self._is_congested and not self.link.is_lost:
+            self._is_congested = not self._is_congested
+            self._congested(self.name, self._is_congested)
+
+    def end(self, reason: str) -> None:
+        """Closes the connection, which ends its task."""
+        self.ended = self.ended or reason
+        self.link.close()
+
+    @trio.lowlevel.enable_ki_protection
+    async def send_backlog(self) -> None:
+        """Sends the queue, whenever the connection can take more."""
+        while not self.link.is_lost:
+            await self.backlog.wait()
+            await self.link.drained()
+            self.backlog = trio.Event()
+            self.queue.pump()
+            self._check_queue()
+
+    def retime(self, patience: float) -> None:
+        """Takes the cluster's election timeout, as a multiple of the usual one."""
+        if self.queue.window is not None:
+            self.queue.window.patience = patience
+
+    def beat(self, silent_beats_max: int) -> None:
+        """Called at every beat: sends PING if nothing was sent since the last one, and closes the connection
+        if nothing has arrived for ``silent_beats_max`` beats."""
+        counts = self.link.statistics()
+        window, carried_bytes = self.queue.window, counts.sent_bytes + counts.received_bytes
+        if window is not None:
+            window.refresh()
+            self._measures_in -= 1
+            if self._measures_in <= 0 and carried_bytes - self._carried_bytes < _QUIET_BYTES:
+                self._measures_in = _MEASURE_BEATS
+                self.queue.measure()
+        self._carried_bytes = carried_bytes
+        if counts.received_bytes != self.received_bytes:
+            self.received_bytes = counts.received_bytes
+            self.silent_beats = 0
+        else:
+            self.silent_beats += 1
+            if self.silent_beats >= silent_beats_max:
+                self.end("it is silent")
+                return
+        if counts.sends == self.sends and not self.link.queued_bytes:
+            self.link.send(_PING)
+            counts = self.link.statistics()
+        self.sends = counts.sends
+
+
+class Frames:
+    """The frames that arrive on a connection."""
+
+    __slots__ = ("_link", "_splitter")
+
+    def __init__(self, link: SocketLink) -> None:
+        self._link = link
+        self._splitter = Splitter(HELLO_BYTES_MAX)
+
+    def allow(self, frame_bytes_max: int) -> None:
+        """Changes the largest size of a frame."""
+        self._splitter.frame_bytes_max = frame_bytes_max
+
+    async def next(self) -> tuple[int, bytes]:
+        """The next frame. Raises ``LinkLost`` and ``ProtocolError``."""
+        while (found := self._splitter.pop()) is None:
+            self._splitter.push(await self._link.receive())
+        return found
+
+    async def receive_into(self, take: Callable[[int, bytes], None]) -> NoReturn:
+        """Calls ``take`` with each frame from now on. Raises ``LinkLost``, ``ProtocolError`` and the errors
+        of ``take``."""
+        splitter = self._splitter
+
+        def take_all() -> None:
+            while (found := splitter.pop()) is not None:
+                take(*found)
+
+        def arrived(data: bytes) -> bool:
+            splitter.push(data)
+            take_all()
+            return True
+
+        take_all()
+        while True:
+            await self._link.receive_into(arrived)

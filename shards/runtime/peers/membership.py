@@ -1,0 +1,181 @@
+"""The rules by which nodes accept one another once their cluster has formed, and admit new ones.
+
+Group 0's state lists the nodes, each with the id of its store. Node ids are never reused, so a node whose id
+is below the next one and not in the list was removed. One with a higher id is newer than this node's state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.levels import LEVEL_OF_CHANGES, LEVEL_OF_COMPUTERS
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.engine.balancing.majorities import groups_text, without_majority
+from quorate.shards.replica.system.hosts import NAME_TAKEN, computer_of, with_its_processes
+from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
+from quorate.shards.runtime.peers.handshake import Hello, Refusal, RefusalCode, decode_items
+
+LABELS_MAX: Final = 32
+"""Labels of a node."""
+_NEEDS_LEVEL: Final = Refusal(
+    RefusalCode.DISCONNECT,
+    f"--processes needs level {LEVEL_OF_COMPUTERS}: upgrade all nodes, then run `quorate cluster upgrade`",
+)
+
+
+class JoinRequest(NamedTuple):
+    """What a new node tells the cluster about itself, besides its HELLO."""
+
+    client_address: str
+    peer_address: str
+    spare: bool
+    labels: tuple[tuple[str, str], ...]
+
+    @property
+    def state(self) -> int:
+        """The state in which the cluster should admit the node."""
+        return NodeState.SPARE if self.spare else NodeState.ACTIVE
+
+
+class Admission(NamedTuple):
+    """What a node learns when the cluster admits it. Its directory keeps it."""
+
+    cluster_id: bytes
+    node: NodeId
+    replica: ReplicaId
+    """The node's replica of group 0."""
+    system_nodes: tuple[tuple[ReplicaId, NodeId], ...]
+    """The replicas of group 0 and their nodes."""
+    nodes: tuple[NodeInfo, ...]
+    """The nodes at that time."""
+
+
+def objection_to_member(state: ClusterState, theirs: Hello) -> Refusal | None:
+    """Why this node refuses a peer that belongs to its cluster, or None."""
+    if not theirs.levels.know(state.level):
+        return Refusal(
+            RefusalCode.UPGRADE,
+            f"{theirs.name} runs a release that does not know the cluster's level {state.level}: "
+            "install the release of the other nodes",
+        )
+    if not theirs.node:
+        return None
+    known = state.shard_map.nodes.get(NodeId(theirs.node))
+    if known is None:
+        if theirs.node >= state.next_node:
+            return None
+        return Refusal(RefusalCode.REMOVED, f"{theirs.name} was removed from the cluster")
+    if known.store_id != theirs.store_id:
+        return Refusal(RefusalCode.DISCONNECT, f"{theirs.name} has the id of another node, {known.name}")
+    if known.name != theirs.name:
+        return Refusal(RefusalCode.REMOVED, f"{theirs.name} {NAME_TAKEN}")
+    return None
+
+
+def objection_to_joining(state: ClusterState | None, theirs: Hello) -> Refusal | None:
+    """Why the cluster cannot admit a node now, or None. Group 0 checks the name and the store."""
+    if state is None:
+        return Refusal(RefusalCode.DISCONNECT, "the cluster has not formed yet")
+    if state.level < LEVEL_OF_CHANGES:
+        return Refusal(
+            RefusalCode.STOP,
+            f"the cluster cannot admit nodes at level {state.level}: run `quorate cluster upgrade` first",
+        )
+    return objection_to_member(state, theirs) or _objection_to_process(state, theirs)
+
+
+def objection_to_taking_name(state: ClusterState, theirs: Hello, up: Set[NodeId]) -> Refusal | None:
+    """Why a new node must wait before it takes the name of a lost one, or None. That ends the lost node for
+    good, so each of its groups needs a majority without it. ``up``: this node and its connected peers."""
+    name = theirs.name
+    old = next((one for one in state.shard_map.nodes.values() if one.name == name), None)
+    if old is None or old.store_id == theirs.store_id or state.members[old.id].state != NodeState.LOST:
+        return None
+    ending = {one.node for one in with_its_processes(state, state.members[old.id])}
+    needy = without_majority(state, ending, {node for node in up if node not in ending}, {})
+    if not needy:
+        return None
+    if not ending.isdisjoint(up):
+        remedy = "it is running, so keep it, and start or replace the other nodes that are down"
+    elif old.id in state.settings.get(Setting.LOSS_ACCEPTED, ()):
+        return None
+    else:
+        remedy = (
+            "start it with its old directory, or start another node that is down. If their disks are lost "
+            f"for good, see `quorate recover --help`. `quorate member replace {name} --accept-loss` gives it "
+            "up anyway"
+        )
+    text = f"{groups_text(needy)} has no majority without the previous {name}: {remedy}"
+    return Refusal(RefusalCode.DISCONNECT, text)
+
+
+def objection_to_asking(mine: Hello, theirs: Hello) -> Refusal | None:
+    """Why a new node must not ask this member to admit it, or None. An older release would take a further
+    process for a computer of its own."""
+    is_further = computer_of(mine.name) != mine.name and not mine.node
+    return _NEEDS_LEVEL if is_further and theirs.levels.highest < LEVEL_OF_COMPUTERS else None
+
+
+def _objection_to_process(state: ClusterState, theirs: Hello) -> Refusal | None:
+    """Why a new node after the first one of a computer has to wait, or None."""
+    first = computer_of(theirs.name)
+    if first == theirs.name or theirs.node:
+        return None
+    if state.level < LEVEL_OF_COMPUTERS:
+        return _NEEDS_LEVEL
+    states = [state.members[node].state for node, info in state.shard_map.nodes.items() if info.name == first]
+    if states != [NodeState.ACTIVE]:
+        return Refusal(RefusalCode.DISCONNECT, f"{first} is not an active node")
+    return None
+
+
+def admission(state: ClusterState, node: NodeId, replica: ReplicaId) -> Admission:
+    """What an admitted node needs to know."""
+    system = tuple((placed.replica, placed.node) for placed in state.placements[SYSTEM_GROUP])
+    nodes = tuple(state.shard_map.nodes.values())
+    return Admission(state.shard_map.cluster_id, node, replica, system, nodes)
+
+
+def encode_request(request: JoinRequest) -> bytes:
+    """The payload of a JOIN frame."""
+    return pack([*request[:3], *(part for label in request.labels for part in label)])
+
+
+def decode_request(payload: bytes) -> JoinRequest:
+    """The content of a JOIN frame. Raises :class:`ProtocolError`."""
+    client, peer, spare, *labels = _checked(decode_items(payload), [str, str, bool])
+    if len(labels) % 2 or len(labels) > 2 * LABELS_MAX or any(type(part) is not str for part in labels):
+        raise ProtocolError("malformed labels of a joining node")
+    return JoinRequest(client, peer, spare, tuple(zip(labels[::2], labels[1::2], strict=True)))
+
+
+def encode_admission(admission: Admission) -> bytes:
+    """The payload of an ADMITTED frame, and the record in the directory."""
+    system = [number for pair in admission.system_nodes for number in pair]
+    infos = map(list, admission.nodes)
+    return pack([admission.cluster_id, admission.node, admission.replica, system, *infos])
+
+
+def decode_admission(payload: bytes) -> Admission:
+    """The reverse of :func:`encode_admission`. Raises :class:`ProtocolError`."""
+    cluster_id, node, replica, system, *nodes = _checked(decode_items(payload), [bytes, int, int, list])
+    if any(type(number) is not int for number in system) or len(system) % 2:
+        raise ProtocolError("malformed replicas in an ADMITTED frame")
+    for row in nodes:
+        if type(row) is not list or [type(part) for part in row] != [int, str, str, str, bytes]:
+            raise ProtocolError("malformed nodes in an ADMITTED frame")
+    pairs = zip(system[::2], system[1::2], strict=True)
+    system_nodes = tuple((ReplicaId(one), NodeId(where)) for one, where in pairs)
+    infos = tuple(NodeInfo(*row) for row in nodes)
+    return Admission(cluster_id, NodeId(node), ReplicaId(replica), system_nodes, infos)
+
+
+def _checked(items: list[Any], types: list[type]) -> list[Any]:
+    if [type(item) for item in items[: len(types)]] != types:
+        raise ProtocolError("malformed frame about a joining node")
+    return items

@@ -1,0 +1,300 @@
+"""Decides which peers the node works with, founds the cluster with them, and reports them to the engine.
+
+For the engine, a peer is up when its connection is up and both nodes know that the cluster has formed. While
+a cluster forms, nodes accept one another by the rules of ``bootstrap.py``, and then by ``membership.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, Protocol
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.shardmap import ShardMap
+from quorate.shards.logs import log
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
+from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.replica.system.timing import timing_of
+from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
+from quorate.shards.runtime.peers.handshake import (
+    PEER_VERSION,
+    Feature,
+    Hello,
+    PeerRefused,
+    Refusal,
+    RefusalCode,
+)
+from quorate.shards.runtime.peers.joining import Admitting
+from quorate.shards.runtime.peers.membership import Admission, JoinRequest, objection_to_member
+from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, text_address
+
+
+class EnginePort(Protocol):
+    """What :class:`Peers` needs of the engine."""
+
+    @property
+    def formed(self) -> bool:
+        """Whether this node has its replica of group 0."""
+
+    @property
+    def shard_map(self) -> ShardMap | None:
+        """The newest shard map that this node knows."""
+
+    @property
+    def cluster(self) -> ClusterState | None:
+        """The cluster's state as this node knows it."""
+
+    def form(self, founding: Founding) -> None:
+        """Creates the replica of group 0, unless it exists."""
+
+    def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
+        """Asks group 0 to log a record. ``answered`` gets the code and the result."""
+
+    def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
+        """A peer is connected."""
+
+    def peer_congested(self, node: NodeId, is_congested: bool) -> None:
+        """Too many answers wait for a peer's connection, or no longer."""
+
+    def peer_down(self, node: NodeId) -> None:
+        """A peer's connection is gone."""
+
+    def peer_sections(self, node: NodeId, payload: bytes) -> None:
+        """A frame of sections arrived."""
+
+
+class Connections(Protocol):
+    """What :class:`Peers` needs of the multiplexer."""
+
+    patience: float
+    """The cluster's election timeout, as a multiple of the usual one."""
+
+    def tell_all(self, statement: bytes) -> None:
+        """Sends this node's changed statement to every peer that is up."""
+
+    def follow(self, cluster: Mapping[str, Address]) -> None:
+        """Connects to these nodes from now on, and to no others."""
+
+    def refuse(self, name: str, refusal: Refusal) -> None:
+        """Closes the connection of a peer that this node does not accept any more."""
+
+
+class _Peer:
+    """A peer whose connection is up."""
+
+    __slots__ = ("formed", "hello", "is_reported", "node")
+
+    def __init__(self, hello: Hello, node: NodeId) -> None:
+        self.hello: Final = hello
+        self.node: Final = node
+        self.formed = False
+        """Whether the peer knows that the cluster has formed."""
+        self.is_reported = False
+        """Whether the engine knows that the peer is up."""
+
+
+class Peers:
+    """The peers of one node."""
+
+    def __init__(
+        self, founder: Founder | Joined, engine: EnginePort, *, name: str, store_id: bytes, boot_id: bytes,
+        node_ids: dict[str, NodeId], clock: Clock, wake: Callable[[], None],
+    ) -> None:
+        """``node_ids``: this node and its peers by name, as far as known. ``wake`` tells the engine's driver
+        that there is something in the inbox."""
+        self._founder: Final = founder
+        self._engine: Final = engine
+        self._name: Final = name
+        self._store_id: Final = store_id
+        self._boot_id: Final = boot_id
+        self._node: Final = node_ids[name]
+        self._node_ids: Final = node_ids
+        """While this node replays group 0's log, a name may stand for an earlier node that had it."""
+        self.names: Final = {node: peer for peer, node in node_ids.items()}
+        """The names of this node and its peers."""
+        self._admitting: Final = Admitting(engine, self._up_ids, wake)
+        self._clock: Final = clock
+        self._wake: Final = wake
+        self._started_ms = clock.monotonic_ms()
+        self._up: dict[str, _Peer] = {}
+        self._changes_sent = founder.changes
+        self.connections: Connections | None = None
+        """The multiplexer, set once it exists."""
+
+    @property
+    def formed(self) -> bool:
+        """Whether this node's cluster has formed."""
+        return self._founder.formed
+
+    @property
+    def absent(self) -> list[str]:
+        """The names of the cluster's other nodes that are not connected."""
+        shard_map = self._engine.shard_map
+        names = self._node_ids if shard_map is None else [info.name for info in shard_map.nodes.values()]
+        return sorted(name for name in names if name != self._name and name not in self._up)
+
+    def _up_ids(self) -> set[NodeId]:
+        return {self._node, *(peer.node for peer in self._up.values())}
+
+    def hello(self, purpose: int, expected: str) -> Hello:
+        """This node's HELLO or WELCOME."""
+        cluster_id = self._cluster_id
+        return Hello(
+            PEER_VERSION, purpose, self._name, expected, self._store_id, self._boot_id, cluster_id,
+            OWN_LEVELS, self._node if cluster_id else 0, Feature.PACING,
+        )
+
+    @property
+    def _cluster_id(self) -> bytes:
+        """Empty while this node does not know it."""
+        shard_map = self._engine.shard_map
+        return self._founder.cluster_id if shard_map is None else shard_map.cluster_id
+
+    def statement(self) -> bytes:
+        """This node's FOUNDING frame."""
+        return encode_statement(self._founder.statement(self._age_ms))
+
+    def check(self, hello: Hello, theirs: Statement) -> None:
+        """Raises :class:`PeerRefused` unless the two nodes can work together, and :class:`StartError` if this
+        node has to stop."""
+        state = self._engine.cluster
+        refusal = None if state is None else self._objection(state, hello)
+        if refusal is not None:
+            raise PeerRefused(refusal)
+        if not self._know_each_other(hello):
+            if theirs.formed and not theirs.founding_set and not self._founder.formed:
+                text = f"{self._name} needs a founding node before it can work with {hello.name}"
+                raise PeerRefused(Refusal(RefusalCode.DISCONNECT, text))
+            self._enforce(self._founder.compare(theirs, self._age_ms))
+
+    def _objection(self, state: ClusterState, hello: Hello) -> Refusal | None:
+        """Why this node refuses a peer of its cluster, or None. A founding node does not know its id until
+        the cluster has formed, and the connections of that time may last for years."""
+        node = hello.node or self._founder.node_of(hello.name, hello.store_id)
+        return objection_to_member(state, hello._replace(node=node))
+
+    def _know_each_other(self, hello: Hello) -> bool:
+        """Whether both nodes know that they belong to the same cluster. The ids were compared before."""
+        return bool(hello.node and hello.cluster_id and self._cluster_id)
+
+    async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
+        """Asks the cluster to admit a node. Raises :class:`PeerRefused`."""
+        return await self._admitting.admit(hello, request)
+
+    def refused(self, refusal: Refusal) -> PeerRefused:
+        """Another node has refused this one. Returns the error to raise. Raises :class:`StartError` or
+        :class:`NodeRemoved` if this node has to stop."""
+        if refusal.code == RefusalCode.REMOVED:
+            raise NodeRemoved(refusal.text)
+        if refusal.code == RefusalCode.UPGRADE or (
+            refusal.code == RefusalCode.STOP and not self._founder.formed
+        ):
+            raise StartError(refusal.text)
+        return PeerRefused(refusal, by_peer=True)
+
+    def peer_up(self, hello: Hello, theirs: Statement) -> None:
+        """A connection is up. Raises :class:`PeerRefused` and :class:`StartError`."""
+        node = NodeId(hello.node) if hello.node else self._node_ids[hello.name]
+        self._node_ids[hello.name], self.names[node] = node, hello.name
+        self._up[hello.name] = _Peer(hello, node)
+        self._founder.levels[hello.name] = hello.levels
+        self._receive(hello.name, theirs)
+
+    def peer_statement(self, name: str, theirs: Statement) -> None:
+        """A peer's statement has changed. Raises :class:`PeerRefused` and :class:`StartError`."""
+        if theirs.name != name:
+            raise ProtocolError(f"{name} has sent a founding statement of {theirs.name}")
+        self._receive(name, theirs)
+
+    def peer_sections(self, name: str, payload: bytes) -> None:
+        """A frame of sections arrived."""
+        peer = self._up[name]
+        if peer.is_reported:
+            self._engine.peer_sections(peer.node, payload)
+            self._wake()
+
+    def peer_congested(self, name: str, is_congested: bool) -> None:
+        """Too many answers wait for a connection, or no longer."""
+        peer = self._up.get(name)
+        if peer is not None and peer.is_reported:
+            self._engine.peer_congested(peer.node, is_congested)
+            self._wake()
+
+    def peer_down(self, name: str) -> None:
+        """A connection is gone."""
+        self._founder.disconnected(name)
+        peer = self._up.pop(name, None)
+        if peer is not None and peer.is_reported:
+            self._engine.peer_down(peer.node)
+            self._wake()
+
+    def follow(self, state: ClusterState) -> None:
+        """Takes the nodes from the cluster's new state. Peers that it no longer lists are told so."""
+        addresses: dict[str, Address] = {}
+        for node, info in state.shard_map.nodes.items():
+            self._node_ids[info.name], self.names[node] = node, info.name
+            address = text_address(info.peer_address)
+            if address is not None:
+                addresses[info.name] = address
+        if self.connections is not None:
+            self.connections.patience = timing_of(state).patience
+            self.connections.follow(addresses)
+            for name, peer in list(self._up.items()):
+                refusal = self._objection(state, peer.hello)
+                if refusal is not None:
+                    self.connections.refuse(name, refusal)
+
+    def begin(self) -> None:
+        """Forms the cluster if that needs no peer: it has a single node, or had formed before."""
+        if isinstance(self._founder, Founder) and self._founder.formed:
+            self._form(self._founder)
+        if self._engine.cluster is not None:
+            self.follow(self._engine.cluster)
+        self._advance()
+
+    @property
+    def _age_ms(self) -> int:
+        return self._clock.monotonic_ms() - self._started_ms
+
+    def _receive(self, name: str, theirs: Statement) -> None:
+        peer = self._up[name]
+        if not self._know_each_other(peer.hello):
+            try:
+                result = self._founder.receive(theirs, self._age_ms)
+            except OSError as error:
+                raise NodeFailed(f"the founding record cannot be written: {error.strerror}") from error
+            self._enforce(result)
+        peer.formed = theirs.formed
+        self._advance()
+
+    def _enforce(self, result: Compatibility) -> None:
+        if result.i_stop:
+            raise StartError(result.reason)
+        if not result.accepted:
+            code = RefusalCode.STOP if result.they_stop else RefusalCode.DISCONNECT
+            raise PeerRefused(Refusal(code, result.reason))
+
+    def _advance(self) -> None:
+        founder = self._founder
+        if isinstance(founder, Founder) and founder.formed and self._engine.shard_map is None:
+            # Repeated until the cluster's first entry is applied, since more addresses may be known now.
+            self._form(founder)
+        if founder.changes != self._changes_sent:
+            self._changes_sent = founder.changes
+            if self.connections is not None:
+                self.connections.tell_all(self.statement())
+        if founder.formed:
+            for peer in self._up.values():
+                if peer.formed and not peer.is_reported:
+                    peer.is_reported = True
+                    self._engine.peer_up(peer.node, peer.hello.boot_id, peer.hello.levels)
+                    self._wake()
+
+    def _form(self, founder: Founder) -> None:
+        if not self._engine.formed:
+            log.info("cluster formed", nodes=[node for node, _ in founder.founding_set])
+        self._engine.form(founder.founding())
+        self._wake()

@@ -1,0 +1,263 @@
+"""The send queue of one connection to a peer: bounded, urgent sections first, and fair to all others.
+
+While the connection keeps up, each round's sections leave at once, as one frame. When it does not, they wait
+here and not in the socket. Heartbeats, votes and keepalives then go first. All other sections wait in
+*lanes*, which take turns. Only the sections of one lane keep their order, see :func:`lane_of`.
+
+If the peer's release can take them, large sections leave in pieces, and a :class:`Window` keeps the link's
+own buffers short. The queue is dropped with its connection, so a peer never gets messages that were meant for
+its previous boot.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from operator import itemgetter
+from typing import Final, Protocol
+
+from quorate.primitives.errors import InvariantViolation, ProtocolError
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.wire.frames import HEADER
+from quorate.shards.replica.interfaces.effects import Priority
+from quorate.shards.replica.messages.wire import (
+    PIECE_HEADER,
+    PeerFrameKind,
+    SectionKind,
+    frame,
+    is_submission,
+    lane_of,
+)
+from quorate.shards.runtime.peers.window import Window
+
+FRAME_BYTES_TARGET: Final = 128 << 10
+"""Bytes that the socket gets at once. An older peer takes no pieces, so it gets a larger section whole."""
+TURN_BYTES_MIN: Final = 4 << 10
+"""A lane may send at least this much in its turn. Smaller sections are never cut."""
+DROP_BYTES: Final = 16 << 20
+"""Above this size, new consensus messages of groups with a backlog are dropped, and above three times this
+size those of all groups. Raft and NOPaxos send them again."""
+QUEUED_BYTES_MAX: Final = 64 << 20
+"""Above this size, the connection is closed."""
+_BACKLOG_BYTES: Final = 64 << 10
+_URGENCY: Final = itemgetter(0)
+_MARK: Final = frame(PeerFrameKind.MARK, b"")
+
+
+class Sink(Protocol):
+    """The connection."""
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes that wait for the socket."""
+
+    def send(self, data: bytes) -> bool:
+        """Sends or queues the data. Returns False if the connection is lost."""
+
+
+@dataclass(frozen=True, slots=True)
+class QueueStatistics:
+    """Statistics of a queue."""
+
+    queued_bytes: int
+    dropped_sections: int
+
+
+class _Lane:
+    """Sections that wait, and must arrive in order."""
+
+    __slots__ = ("key", "number", "offset", "sections", "size")
+
+    def __init__(self, key: bytes, number: int) -> None:
+        self.key: Final = key
+        self.number: Final = number
+        """Tells the peer which pieces belong together."""
+        self.sections: Final[deque[bytes]] = deque()
+        self.size = 0
+        self.offset = 0
+        """How much of the first section has left in pieces."""
+
+
+class PeerQueue:
+    """The send queue."""
+
+    __slots__ = (
+        "_bytes", "_drop_bytes", "_dropped", "_lanes", "_lanes_made", "_queued_bytes_max", "_sink", "_turns",
+        "_urgent", "answer_bytes", "window",
+    )
+
+    def __init__(
+        self, sink: Sink, window: Window | None = None, *, drop_bytes: int = DROP_BYTES,
+        queued_bytes_max: int = QUEUED_BYTES_MAX,
+    ) -> None:
+        """``window`` is None if the peer knows neither pieces nor marks."""
+        self._sink = sink
+        self.window: Final = window
+        self._drop_bytes = drop_bytes
+        self._queued_bytes_max = queued_bytes_max
+        self._urgent: deque[bytes] = deque()
+        self._lanes: dict[bytes, _Lane] = {}
+        self._turns: deque[_Lane] = deque()
+        """The same lanes, the next one first. None of them is empty."""
+        self._lanes_made = 0
+        self._bytes = 0
+        """A section counts until its last piece has left, so this also bounds what the peer holds."""
+        self._dropped = 0
+        self.answer_bytes = 0
+        """How much of the queue is answers to the peer's clients."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the connection has taken everything."""
+        return not self._bytes
+
+    @property
+    def is_overflowing(self) -> bool:
+        """Whether the queue is too long. The peer does not read its input, and the connection must be
+        closed."""
+        return self._bytes > self._queued_bytes_max
+
+    def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
+        """Adds one round's sections, with their priorities, and sends as much as the connection takes."""
+        ordered = sorted(sections, key=_URGENCY) if len(sections) > 1 else sections
+        window = self.window
+        if not self._bytes and not self._sink.queued_bytes:
+            size = sum([len(data) for _, data in sections])
+            if size <= FRAME_BYTES_TARGET and (window is None or size <= window.room):
+                header = HEADER.pack(size, PeerFrameKind.SECTIONS, 0, 0)
+                self._send(size, [header, *[data for _, data in ordered]])
+                return
+        for priority, data in ordered:
+            if len(data) > PEER_FRAME_BYTES_MAX:
+                raise InvariantViolation(f"a section of {len(data)} bytes is too large for a frame")
+            if priority == Priority.CONTROL:
+                self._urgent.append(data)
+                self._bytes += len(data)
+            else:
+                self._enqueue(data)
+        self.pump()
+
+    def _enqueue(self, data: bytes) -> None:
+        key = lane_of(data)
+        lane = self._lanes.get(key)
+        if self._bytes > self._drop_bytes and self._drops(data, 0 if lane is None else lane.size):
+            self._dropped += 1
+            return
+        if lane is None:
+            self._lanes_made += 1
+            lane = self._lanes[key] = _Lane(key, self._lanes_made)
+            self._turns.append(lane)
+        lane.sections.append(data)
+        lane.size += len(data)
+        self._bytes += len(data)
+        if data[0] == SectionKind.ANSWER:
+            self.answer_bytes += len(data)
+
+    def _drops(self, data: bytes, lane_bytes: int) -> bool:
+        """Whether a long queue drops this section."""
+        if data[0] != SectionKind.RAFT:
+            return False  # A lost operation or answer would leave a caller waiting forever.
+        if self._bytes > 3 * self._drop_bytes:
+            return True
+        # A NOPaxos leader replaces a sequencer that loses its submissions.
+        return lane_bytes + len(data) > _BACKLOG_BYTES and not is_submission(data)
+
+    def confirmed(self, round_trip_us: int) -> None:
+        """Takes a RECEIPT, which makes room in the window. Raises :class:`ProtocolError`."""
+        if self.window is None:
+            raise ProtocolError("a RECEIPT without a MARK")
+        self.window.confirmed(round_trip_us)
+
+    def measure(self) -> None:
+        """Measures the round trip of a quiet connection, if the peer can answer that."""
+        if self.window is not None and self.window.measure():
+            self._sink.send(_MARK)
+
+    def pump(self) -> None:
+        """Sends frames, urgent sections first, as long as the connection and the window take them."""
+        window = self.window
+        if window is not None:
+            window.refresh()
+        while self._bytes and not self._sink.queued_bytes:
+            whole: list[bytes] = []
+            pieces: list[bytes] = []
+            size = 0
+            while self._urgent and (not whole or size + len(self._urgent[0]) <= FRAME_BYTES_TARGET):
+                whole.append(self._urgent.popleft())
+                size += len(whole[-1])
+            self._bytes -= size
+            room = FRAME_BYTES_TARGET if window is None else min(FRAME_BYTES_TARGET, window.step)
+            if not self._urgent and size < room:
+                size += self._take_turns(room - size, whole, pieces)
+            if not size:
+                if window is not None and window.unmarked:  # Only a RECEIPT opens the window again.
+                    window.marked()
+                    self._sink.send(_MARK)
+                return
+            if whole:
+                whole.insert(0, HEADER.pack(sum([len(data) for data in whole]), PeerFrameKind.SECTIONS, 0, 0))
+            if not self._send(size, whole + pieces):
+                return
+
+    def _take_turns(self, room: int, whole: list[bytes], pieces: list[bytes]) -> int:
+        """Shares ``room`` among the next lanes, one turn each. Adds sections to ``whole`` and frames to
+        ``pieces``, and returns the bytes taken. A piece ends a turn, since pieces are sent last."""
+        turns = self._turns
+        size = 0
+        for left in range(len(turns), 0, -1):
+            lane = turns[0]
+            share = max(TURN_BYTES_MIN, (room - size) // left)
+            taken = 0
+            while lane.sections and not lane.offset and taken + len(lane.sections[0]) <= share:
+                whole.append(self._pop(lane))
+                taken += len(whole[-1])
+            if not taken and self.window is not None:
+                taken = self._cut(lane, share, pieces)
+            elif not taken:
+                if whole and size + len(lane.sections[0]) > room:
+                    break  # It begins the next frame.
+                whole.append(self._pop(lane))
+                taken = len(whole[-1])
+            turns.popleft()
+            if lane.sections:
+                turns.append(lane)
+            else:
+                del self._lanes[lane.key]
+            size += taken
+            if size >= room:
+                break
+        return size
+
+    def _cut(self, lane: _Lane, share: int, pieces: list[bytes]) -> int:
+        """Adds the next piece of a lane's first section to ``pieces``, and returns its size."""
+        data = lane.sections[0]
+        piece = data[lane.offset : lane.offset + share]
+        lane.offset += len(piece)
+        is_last = lane.offset == len(data)
+        pieces.append(HEADER.pack(PIECE_HEADER.size + len(piece), PeerFrameKind.PIECE, 0, 0))
+        pieces.append(PIECE_HEADER.pack(lane.number, is_last))
+        pieces.append(piece)
+        if is_last:
+            self._pop(lane)
+        return len(piece)
+
+    def _pop(self, lane: _Lane) -> bytes:
+        data = lane.sections.popleft()
+        lane.offset = 0
+        lane.size -= len(data)
+        self._bytes -= len(data)
+        if data[0] == SectionKind.ANSWER:
+            self.answer_bytes -= len(data)
+        return data
+
+    def _send(self, size: int, parts: list[bytes]) -> bool:
+        window = self.window
+        if window is not None and window.sent(size):
+            window.marked()
+            parts.append(_MARK)
+        return self._sink.send(b"".join(parts))
+
+    def statistics(self) -> QueueStatistics:
+        """The queue's current statistics."""
+        return QueueStatistics(self._bytes, self._dropped)

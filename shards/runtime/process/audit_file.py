@@ -1,0 +1,192 @@
+"""The audit log's file: a JSON object on each line, only ever appended to.
+
+A node that cannot write the file goes on serving. It logs an error, counts the lines that are lost, and
+writes their number as soon as the file takes lines again.
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import stat
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from quorate.router.tokens import without_secrets
+from quorate.shards.engine.access.audit import Caller, Outcome
+from quorate.shards.logs import log
+
+WINDOW_S: Final = 10.0
+"""Equal refusals within this time share a line."""
+REFUSALS_MAX: Final = 1000
+"""Refusals that differ from one another within that time. Further ones are only counted."""
+REASON_CHARS_MAX: Final = 300
+_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK
+"""Without O_NONBLOCK, opening a pipe that nobody reads would never end."""
+_Refusal = tuple[Caller, str, str, str]
+"""Caller, operation, target and reason."""
+
+
+class AuditFile:
+    """Writes the audit log of a node. See :class:`quorate.shards.engine.access.audit.Audit`."""
+
+    def __init__(self, path: Path, node: str, now: Callable[[], float] = time.time) -> None:
+        """Opens the file, and creates it if it is missing. Raises ``OSError``."""
+        self._path: Final = path
+        self._node: Final = node
+        self._now: Final = now
+        self._rest = b""
+        """The end of a line that the file did not take whole."""
+        self._is_left_behind = False
+        """Whether the open file was renamed, and a new one could not be created."""
+        self._lost_unreported = 0
+        """Lines that were lost since the last one that was written."""
+        self._refusals: dict[_Refusal, int] = {}
+        """How often each refusal was repeated since its last line."""
+        self._refusals_left_out = 0
+        self._window_ends = 0.0
+        self.written = 0
+        """Lines that were written."""
+        self.lost = 0
+        """Lines that could not be written."""
+        self.is_failing = False
+        """Whether the last line could not be written."""
+        self._descriptor = self._open()
+
+    def note(self, caller: Caller, operation: str, target: str, outcome: str, reason: str = "") -> None:
+        """Records a request; see :class:`~quorate.shards.engine.access.audit.Audit`."""
+        reason = reason[:REASON_CHARS_MAX]
+        if outcome == Outcome.REFUSED:
+            refusal = caller, operation, target, reason
+            repeated = self._refusals.get(refusal)
+            if repeated is not None:
+                self._refusals[refusal] = repeated + 1
+                return
+            if len(self._refusals) >= REFUSALS_MAX:
+                self._refusals_left_out += 1
+                return
+            self._refusals[refusal] = 0
+        self._write(caller, operation, target, outcome, reason)
+
+    def tick(self) -> None:
+        """Call this about once a second. Writes how often refusals were repeated."""
+        now = self._now()
+        # The second condition holds if the computer's clock was set back.
+        if now < self._window_ends <= now + WINDOW_S:
+            return
+        self._window_ends = now + WINDOW_S
+        refusals, self._refusals = self._refusals, {}
+        for refusal, repeated in refusals.items():
+            if repeated:
+                caller, operation, target, reason = refusal
+                self._refusals[refusal] = 0  # It goes on, so its next line can wait, too.
+                self._write(caller, operation, target, Outcome.REFUSED, reason, repeated)
+        if self._refusals_left_out:
+            left_out, self._refusals_left_out = self._refusals_left_out, 0
+            self._write(Caller(""), "refusals left out", "", Outcome.REFUSED, "too many at once", left_out)
+
+    def close(self) -> None:
+        """Writes the refusals that are still counted, and closes the file."""
+        self._window_ends = 0.0
+        self.tick()
+        os.close(self._descriptor)
+
+    # --- The file -----------------------------------------------------------------------------------
+
+    def _open(self) -> int:
+        descriptor = os.open(self._path, _FLAGS, 0o600)
+        self._rest = b""
+        try:
+            found = os.fstat(descriptor)
+            if not stat.S_ISREG(found.st_mode):
+                raise OSError(errno.EINVAL, "it is not a regular file")
+            if found.st_size:
+                # A computer that lost power may have cut the last line.
+                with self._path.open("rb") as file:
+                    file.seek(-1, os.SEEK_END)
+                    if file.read(1) != b"\n":
+                        self._rest = b"\n"
+        except BaseException:
+            os.close(descriptor)
+            raise
+        return descriptor
+
+    def _follow(self) -> None:
+        """Opens the file anew if another program has renamed or deleted it. If that is impossible, a renamed
+        file stays in use. Raises ``OSError``."""
+        try:
+            found = os.stat(self._path)
+            current = os.fstat(self._descriptor)
+            if (found.st_dev, found.st_ino) == (current.st_dev, current.st_ino):
+                return
+        except FileNotFoundError:
+            pass
+        former = self._descriptor
+        try:
+            self._descriptor = self._open()
+        except OSError as error:
+            if not os.fstat(former).st_nlink:
+                raise
+            if not self._is_left_behind:
+                self._is_left_behind = True
+                log.error(
+                    f"the audit log {self._path} was renamed, and cannot be created anew: "
+                    f"{_reason(error)}; the node goes on writing the renamed file"
+                )
+            return
+        self._is_left_behind = False
+        os.close(former)
+
+    def _write(
+        self, caller: Caller, operation: str, target: str, outcome: str, reason: str, repeated: int = 0
+    ) -> None:
+        line: dict[str, str | int] = {
+            "time": datetime.fromtimestamp(self._now(), UTC).isoformat(timespec="milliseconds"),
+            "node": self._node, "address": caller.address, "user": caller.user, "operation": operation,
+            "object": target, "outcome": outcome,
+        }
+        if caller.via:
+            line["via"] = caller.via
+        if reason:
+            line["reason"] = reason
+        if repeated:
+            line["repeated"] = repeated
+        if self._lost_unreported:
+            line["lines_lost_before"] = self._lost_unreported
+        # A token may have been typed where any name belongs.
+        line = {name: without_secrets(one) if isinstance(one, str) else one for name, one in line.items()}
+        try:
+            self._follow()
+            self._append(json.dumps(line).encode() + b"\n")
+        except OSError as error:
+            self.lost += 1
+            self._lost_unreported += 1
+            if not self.is_failing:
+                self.is_failing = True
+                log.error(
+                    f"the audit log {self._path} cannot be written: {_reason(error)}; "
+                    "the node goes on without it until that works again"
+                )
+            return
+        self.written += 1
+        self._lost_unreported = 0
+        if self.is_failing:
+            self.is_failing = False
+            log.warning("the audit log is written again", lost=self.lost)
+
+    def _append(self, line: bytes) -> None:
+        """Appends a line. If the disk takes only its beginning, the end follows before the next line. Raises
+        ``OSError`` if the disk takes nothing."""
+        if self._rest:
+            self._rest = self._rest[os.write(self._descriptor, self._rest) :]
+            if self._rest:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        self._rest = line[os.write(self._descriptor, line) :]
+
+
+def _reason(error: OSError) -> str:
+    return (error.strerror or str(error)).lower()

@@ -1,0 +1,87 @@
+"""The cluster's state, for tasks that run beside a node on its event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.system.state import NodeState, ReplicaRole
+
+
+class ClusterAccess:
+    """Reads what a node knows of its cluster, and asks group 0 to log records."""
+
+    def __init__(
+        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
+        up: Mapping[NodeId, bytes], propose: Callable[[bytes, Callable[[int, bytes], object]], object],
+        wake: Callable[[], None],
+    ) -> None:
+        """``propose`` puts a record for group 0 into the engine's inbox, and ``wake`` wakes its driver."""
+        self._node: Final = node
+        self._cluster: Final = cluster
+        self._groups: Final = groups
+        self._connected: Final = up
+        self._propose: Final = propose
+        self._wake: Final = wake
+        self.saves_backups = False
+        """Whether this node saves scheduled backups while it leads group 0."""
+
+    @property
+    def settings(self) -> Mapping[str, Any]:
+        """The cluster's settings; none before the cluster has formed."""
+        state = self._cluster.state
+        return {} if state is None else state.settings
+
+    @property
+    def leads_cluster(self) -> bool:
+        """Whether this node leads group 0, knows everything that former leaders have logged, and may log
+        changes of the cluster. Nodes of the first release cannot read them."""
+        system, state = self._groups.get(SYSTEM_GROUP), self._cluster.state
+        if system is None or state is None or state.level < LEVEL_OF_CHANGES:
+            return False
+        return system.leads and system.applied_inherited
+
+    @property
+    def voters_away(self) -> set[str]:
+        """The names of the nodes that are not connected, though groups still count on their votes."""
+        state = self._cluster.state
+        if state is None:
+            return set()
+        up = self.up_ids
+        away = {node for node, one in state.members.items() if node not in up and one.state != NodeState.LOST}
+        return {
+            state.shard_map.nodes[one.node].name for placed in (state.placements.values() if away else ())
+            for one in placed if one.node in away and one.role == ReplicaRole.VOTER
+        }
+
+    @property
+    def up(self) -> set[str]:
+        """The names of the nodes that are connected to this one."""
+        state, up = self._cluster.state, self._connected
+        nodes = () if state is None else state.shard_map.nodes.values()
+        return {node.name for node in nodes if node.id in up}
+
+    @property
+    def up_ids(self) -> list[NodeId]:
+        """The ids of this node and of those that are connected to it."""
+        return [self._node, *self._connected]
+
+    async def log(self, record: bytes) -> int:
+        """Asks group 0 to log a record. Returns the code of the answer."""
+        done = trio.Event()
+        codes: list[int] = []
+
+        def answered(code: int, result: bytes) -> None:
+            codes.append(code)
+            done.set()
+
+        self._propose(record, answered)
+        self._wake()
+        await done.wait()
+        return codes[0]

@@ -1,0 +1,134 @@
+"""Keeps a fault where it is: in one connection, one request or one run of a job. The node goes on.
+
+Only a failed store, or an engine whose invariant is broken, ends a node. So everything that a node does for
+others, or beside its engine, runs in a :class:`Contained` block, and its jobs by :func:`keep_running`.
+"""
+
+from __future__ import annotations
+
+import time
+import traceback
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import Final, Self
+
+import trio
+
+from quorate.shards.logs import log
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.runtime.process.config import NodeFailed, StartError
+
+PAUSE_S_MIN: Final = 0.5
+PAUSE_S_MAX: Final = 60.0
+"""The pauses after failures of a job double up to this time. A job that ran for as long begins anew."""
+SILENT_S: Final = 10.0
+"""Equal faults within this time are logged once."""
+_FAULTS_MAX: Final = 100
+
+
+def ends_node(error: BaseException) -> bool:
+    """Whether the error says that the node must not go on. ``InvariantViolation`` is no ``Exception``, and
+    neither is the end of a cancelled task."""
+    return not isinstance(error, Exception) or isinstance(
+        error, (StartError, NodeFailed, StoreFailed, StoreDamaged)
+    )
+
+
+class Contained:
+    """A ``with`` block whose unexpected errors end only the block. The log has their traceback."""
+
+    __slots__ = ("_end", "_misuse", "_what", "has_failed")
+
+    def __init__(
+        self, what: str, end: Callable[[], object] | None = None, *,
+        misuse: type[Exception] | None = None,
+    ) -> None:
+        """``what`` the block does, for the log. ``end`` is called after an error, to clear up. ``misuse``:
+        errors for which the other end is to blame. They are only worth a warning."""
+        self._misuse: Final = misuse
+        self._what: Final = what
+        self._end: Final = end
+        self.has_failed = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool:
+        if error is None:
+            return False
+        fault: BaseException | None = error
+        rest: BaseException | None = None
+        if isinstance(error, BaseExceptionGroup):
+            fault, rest = error.split(_is_fault)
+        elif ends_node(error):
+            fault = None
+        if fault is None:
+            return False
+        self.has_failed = True
+        faults.note(self._what, fault, is_misuse=self._misuse is not None and _are_all(fault, self._misuse))
+        if self._end is not None:
+            self._end()
+        if rest is not None:
+            raise rest
+        return True
+
+
+def _is_fault(error: BaseException) -> bool:
+    return not isinstance(error, BaseExceptionGroup) and not ends_node(error)
+
+
+def _are_all(error: BaseException, kind: type[Exception]) -> bool:
+    if isinstance(error, BaseExceptionGroup):
+        return all(_are_all(one, kind) for one in error.exceptions)
+    return isinstance(error, kind)
+
+
+async def keep_running(what: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:
+    """Runs a job that should not end, and begins it again after a failure, with growing pauses."""
+    pause_s = PAUSE_S_MIN
+    while True:
+        began = trio.current_time()
+        with Contained(what) as run:
+            await job(*arguments)
+        if not run.has_failed:
+            return
+        if trio.current_time() - began >= PAUSE_S_MAX:
+            pause_s = PAUSE_S_MIN
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, PAUSE_S_MAX)
+
+
+class Faults:
+    """The log of faults. A program that connects again and again must not fill it."""
+
+    def __init__(self) -> None:
+        self._logged: Final[dict[str, float]] = {}
+        """When each fault was last logged."""
+
+    def note(self, what: str, error: BaseException, *, is_misuse: bool = False) -> None:
+        """Logs a fault with its traceback, unless the same one was just logged. Misuse gets a plain warning.
+        """
+        if is_misuse:
+            self.log(f"{what} ended: {error!r}", is_misuse=True)
+        else:
+            event = f"{what} failed, and the node goes on: {error!r}"
+            self.log(event, "".join(traceback.format_exception(error)))
+
+    def log(self, event: str, trace: str = "", *, is_misuse: bool = False) -> None:
+        """Logs an event in the same way."""
+        now = time.monotonic()
+        if now < self._logged.get(event, -SILENT_S) + SILENT_S:
+            return
+        if len(self._logged) >= _FAULTS_MAX:
+            self._logged.clear()
+        self._logged[event] = now
+        if is_misuse:
+            log.warning(event)
+        else:
+            log.error(event, trace)
+
+
+faults: Final = Faults()
+"""Those of this process."""

@@ -1,0 +1,140 @@
+"""The directory of a process's cache. Each start rebuilds the store in it from the journal.
+
+=========  ==================================================================================
+``lock``   locked by the process that uses the directory
+``cache``  marks the directory as a cache, and names the newest record that its process saw
+``rows/``  the store, in the form of a data directory
+=========  ==================================================================================
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import struct
+import tempfile
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.database.journal import Record
+from quorate.shards.storage.database.steps import NODE_NAME
+from quorate.shards.storage.store.directory import (
+    CACHE_MARK,
+    DirectoryRefused,
+    StoreDirectory,
+    is_cache,
+    lock_directory,
+)
+from quorate.shards.storage.store.notes_file import NotesFile
+from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+
+_PREFIX: Final = "quorate-cache-"
+_SEEN: Final = struct.Struct(">q16s16s")
+_CRC_BYTES: Final = 4
+
+
+class CacheDirectory:
+    """An open, locked directory for a cache."""
+
+    def __init__(self, path: Path | None, settings: StoreSettings) -> None:
+        """``path``: None for a temporary directory. Raises :class:`DirectoryRefused` for a directory that has
+        anything but a cache, and :class:`StoreFailed`."""
+        self._is_temporary: Final = path is None
+        self.path: Final = _temporary() if path is None else path
+        self._settings: Final = replace(settings, is_cache=True)
+        _check_is_cache(self.path)
+        self._lock: Final = lock_directory(self.path)
+        self._mark: Final = NotesFile(self.path / CACHE_MARK)
+        self._pin: Final = os.open(self.path, os.O_RDONLY)
+        with suppress(OSError):  # systemd-tmpfiles spares a locked directory, however old its files are.
+            fcntl.flock(self._pin, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._opened: tuple[StoreDirectory, RocksStore] | None = None
+
+    @property
+    def seen(self) -> Record | None:
+        """The newest record that the last process here saw; None if that is not known."""
+        data = self._mark.read(0, _CRC_BYTES + _SEEN.size)
+        content = data[_CRC_BYTES:]
+        if len(content) < _SEEN.size or crc32c(content).to_bytes(_CRC_BYTES, "big") != data[:_CRC_BYTES]:
+            return None
+        seq, writer, cluster = _SEEN.unpack(content)
+        return Record(seq, writer, cluster, 0, 0)
+
+    def note_seen(self, seen: Record) -> None:
+        """Keeps a record's name for the next start, without a sync. Raises :class:`StoreFailed`, also if the
+        directory is gone: a standby at rest would otherwise notice that only when it takes over."""
+        if not is_cache(self.path) or (self._opened is not None and not (self.path / "rows").is_dir()):
+            raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
+        content = _SEEN.pack(seen.seq, seen.writer, seen.cluster)
+        self._mark.write(0, crc32c(content).to_bytes(_CRC_BYTES, "big") + content)
+
+    def new_store(self) -> RocksStore:
+        """Discards the store, and opens an empty one. Raises :class:`StoreFailed`."""
+        self._discard()
+        try:
+            directory = StoreDirectory.open(self.path / "rows", NODE_NAME)
+        except (DirectoryRefused, StoreDamaged) as error:
+            raise StoreFailed(str(error)) from error
+        try:
+            store = RocksStore.open(directory, self._settings)
+        except BaseException:
+            directory.close()
+            raise
+        self._opened = directory, store
+        return store
+
+    def close(self) -> None:
+        """Discards the store, and a temporary directory."""
+        self._discard()
+        self._mark.close()
+        os.close(self._pin)
+        if self._is_temporary:
+            shutil.rmtree(self.path, ignore_errors=True)
+        self._lock.release()
+
+    def _discard(self) -> None:
+        if self._opened is not None:
+            (directory, store), self._opened = self._opened, None
+            store.space.gives_up = True
+            with suppress(StoreFailed, StoreDamaged):  # The journal has everything.
+                store.close()
+            directory.close()
+        shutil.rmtree(self.path / "rows", ignore_errors=True)
+
+
+def _check_is_cache(path: Path) -> None:
+    """Hidden files and ``lost+found``, as on a new volume, are allowed."""
+    try:
+        names = sorted(os.listdir(path)) if path.is_dir() else []
+    except OSError as error:
+        raise DirectoryRefused(f"cannot use {path} for the cache: {error.strerror}") from error
+    if "store" in names or "rocks" in names:
+        raise DirectoryRefused(
+            f"{path} is the data directory of a Raft node, and with --database it would only be a cache: "
+            "choose another --data, or leave it out; `quorate snapshot save` and `quorate snapshot restore "
+            "--database` move a cluster into a database"
+        )
+    others = [name for name in names if name not in ("lock", "lost+found") and not name.startswith(".")]
+    if others and not (is_cache(path) and "lock" in names):
+        raise DirectoryRefused(f"{path} has other files ({others[0]}): give the cache a directory of its own")
+
+
+def _temporary() -> Path:
+    """Creates a temporary directory, and deletes those of this user's processes that were killed."""
+    try:
+        for left in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
+            with suppress(OSError, DirectoryRefused):  # It is in use, or another process deletes it.
+                if not left.is_symlink() and left.stat().st_uid == os.geteuid() and is_cache(left):
+                    lock = lock_directory(left)
+                    shutil.rmtree(left, ignore_errors=True)
+                    lock.release()
+        return Path(tempfile.mkdtemp(prefix=_PREFIX))
+    except OSError as error:
+        raise DirectoryRefused(
+            f"cannot create a temporary directory for the cache: {error.strerror}; name one with --data"
+        ) from error

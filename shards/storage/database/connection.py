@@ -1,0 +1,183 @@
+"""One connection to the primary server of PostgreSQL, on which every statement has a time limit."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+import psycopg
+from psycopg import pq
+
+from quorate.shards.storage.database.journal import JournalError, NoJournal, Refused
+from quorate.shards.storage.database.primary import READ_ONLY, ROUND_S, Primary, find_primary, one_line
+from quorate.shards.storage.database.url import BadUrl, parse_url, place_of
+
+__all__ = ["BadUrl", "Connection", "Rows", "parse_url"]
+
+PATIENCE_MAX_S: Final = 60.0
+SILENT_S: Final = 0.5
+"""After a statement has taken this time, the connection looks for a new primary."""
+_WATCH_S: Final = 0.1
+_BINARY: Final = pq.Format.BINARY
+_MISSING: Final = ("3F000", "42883", "42P01")
+"""The codes of a missing schema, function and table."""
+_READ_ONLY: Final = "25006"
+_NOT_PERMITTED: Final = "42501"
+_LOCKED: Final = "55P03"
+
+Rows = list[list[bytes]]
+
+
+class Connection:
+    """Connects when it is needed, and again after each error. One thread uses it; any may call :meth:`hurry`.
+
+    Statements block in libpq, which takes the interpreter from the engine's thread only once for each. Two
+    other threads shut the socket down: if a statement takes too long, and if its server has a successor.
+    """
+
+    def __init__(self, url: str, patience_s: float) -> None:
+        """``patience_s``: the time limit of a statement. It doubles for one that exceeds it, so that a slow
+        database is still usable. Raises :class:`BadUrl`."""
+        self._parameters: Final = parse_url(url)
+        self.place = place_of(self._parameters)
+        """The server and the database, for messages."""
+        self._patience_s: Final = patience_s
+        self._limits_s: Final[dict[bytes, float]] = {}
+        self._primary: Primary | None = None
+        self._timeline = 0
+        self._socket: socket.socket | None = None
+        """A copy of the connection's socket, for the other threads."""
+        self._lock: Final = threading.Lock()
+        self._began_s = self._due_s = self._end_s = math.inf
+        self._warning = self._successor = ""
+        self._closed: Final = threading.Event()
+        for work in (self._watch_time, self._watch_primary):
+            threading.Thread(target=work, name="database watch", daemon=True).start()
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the last statement succeeded."""
+        return self._primary is not None
+
+    def hurry(self, limit_s: float) -> None:
+        """Makes all statements fail that have not ended ``limit_s`` from now."""
+        self._end_s = time.monotonic() + limit_s
+
+    def close(self) -> None:
+        """Closes the connection for good."""
+        self._closed.set()
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """Closes the connection. The next statement opens another."""
+        with self._lock:
+            if self._primary is not None and self._socket is not None:
+                self._primary.connection.close()
+                self._socket.close()
+            self._primary = self._socket = None
+
+    def run(self, sql: bytes, values: Sequence[bytes] | None = None) -> Rows:
+        """Runs a transaction: one statement with binary ``values`` and results, or without ``values`` several
+        statements, whose last gives its results as text. Raises :class:`JournalError`."""
+        wire = (self._primary or self._connect()).connection.pgconn
+        limit_s, began_s, self._warning = self._limits_s.get(sql, self._patience_s), time.monotonic(), ""
+        self._began_s, self._due_s = began_s, began_s + limit_s
+        try:
+            if values is None:
+                result = wire.exec_(sql)
+            else:
+                result = wire.exec_params(sql, values, None, [_BINARY] * len(values), _BINARY)
+        except psycopg.Error as error:
+            self.disconnect()
+            raise JournalError(self._text(str(error))) from None
+        finally:
+            self._began_s = self._due_s = math.inf
+        took_s = time.monotonic() - began_s
+        if result.status in (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK) and not self._warning:
+            if limit_s > self._patience_s and took_s < limit_s / 4:
+                self._limits_s[sql] = limit_s / 2
+            columns = range(result.nfields)
+            return [[result.get_value(y, x) or b"" for x in columns] for y in range(result.ntuples)]
+        failure = self._failure(result)
+        self.disconnect()
+        if self._successor:
+            raise JournalError(self._text(f"no answer, and a new primary answers at {self._successor}"))
+        if took_s >= limit_s:
+            self._limits_s[sql] = min(2 * limit_s, max(PATIENCE_MAX_S, self._patience_s))
+            raise JournalError(self._text(f"no answer within {limit_s:g} s"))
+        raise failure
+
+    def _failure(self, result: pq.abc.PGresult) -> JournalError:
+        code = (result.error_field(pq.DiagnosticField.SQLSTATE) or b"").decode()
+        said = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
+        text = self._text(said.decode(errors="replace") or self._warning)
+        if code in _MISSING:
+            return NoJournal(text)
+        if code == _READ_ONLY:
+            return Refused(f"{text}; {READ_ONLY}")
+        if code == _NOT_PERMITTED:
+            return Refused(f"{text}; grant the role that right")
+        if code == _LOCKED:  # A commit keeps its locks while it waits for a replica, even without its client.
+            return JournalError(f"{text}; if a synchronous replica is down, earlier commits wait for it")
+        return JournalError(text)
+
+    def _text(self, said: str) -> str:
+        return f"database {self.place}: {one_line(said)}"
+
+    def _connect(self) -> Primary:
+        primary = find_primary(
+            self._parameters, self._timeline, self.place, lambda: time.monotonic() >= self._end_s
+        )
+        if primary is None:
+            raise JournalError(self._text("no connection before this process stopped"))
+        connection = primary.connection
+        connection.add_notice_handler(self._notice)
+        with self._lock:
+            self._primary, self._socket = primary, socket.socket(fileno=os.dup(connection.fileno()))
+        self.place, self._timeline, self._successor = primary.place, primary.timeline, ""
+        if connection.info.parameter_status("standard_conforming_strings") != "on":
+            self.run(b"SET standard_conforming_strings = on")  # pgbouncer keeps this setting for its client.
+        return primary
+
+    def _notice(self, notice: psycopg.errors.Diagnostic) -> None:
+        """A commit whose wait for its replica was cancelled reports success, with a warning. That has no code
+        of its own, and the server may translate it. Other warnings, as of a wraparound, do no harm."""
+        said = notice.message_primary or "a warning"
+        is_about_replica = notice.source_file == "syncrep.c" or "synchronous replication" in said
+        if notice.severity_nonlocalized == "WARNING" and is_about_replica:
+            self._warning = said
+
+    def _watch_time(self) -> None:
+        while not self._closed.wait(_WATCH_S):
+            with self._lock:
+                if time.monotonic() >= min(self._due_s, self._end_s):
+                    self._shut_down()
+
+    def _watch_primary(self) -> None:
+        """A host that fails says nothing. Waiting for the statement's time limit would end leases."""
+        while not self._closed.wait(_WATCH_S):
+            former = self._primary
+            if former is None or self._is_answering():
+                continue
+            with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
+                if found := find_primary(self._parameters, former.timeline, former.place, self._is_answering):
+                    found.connection.close()
+                    with self._lock:
+                        if found.started != former.started and self._primary is former:
+                            self._successor = found.place
+                            self._shut_down()
+            self._closed.wait(ROUND_S - _WATCH_S)
+
+    def _is_answering(self) -> bool:
+        return time.monotonic() < self._began_s + SILENT_S
+
+    def _shut_down(self) -> None:
+        if self._socket is not None:
+            with suppress(OSError):  # The server has closed it already.
+                self._socket.shutdown(socket.SHUT_RDWR)

@@ -1,0 +1,187 @@
+"""Builds a cache from the journal, and keeps it up to date."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.succession import is_successor
+from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.journal import (
+    DIVERGED,
+    UNFINISHED,
+    Incompatible,
+    Journal,
+    JournalError,
+    Record,
+)
+from quorate.shards.storage.database.shipping import Cache
+from quorate.shards.storage.database.steps import LAST, RECORD_BYTES, Step, steps_of
+from quorate.shards.storage.store.batch import RocksBatch
+from quorate.shards.storage.store.rocks import RocksStore
+
+BEHIND_BYTES: Final = 256 << 10
+"""After a read of this size, the journal probably has more."""
+STALL_MS: Final = 5
+
+
+class Caches(Protocol):
+    """Where a follower keeps its cache."""
+
+    def new_store(self) -> RocksStore:
+        """Discards the former store, and opens an empty one. Raises :class:`StoreFailed`."""
+
+    async def sleep(self, duration_ms: int) -> None:
+        """Waits."""
+
+
+class Follower:
+    """Replays the journal. It also remembers the newest record that its process has ever seen, and so notices
+    a database that has lost records."""
+
+    def __init__(self, journal: Journal, caches: Caches, seen: Record | None = None) -> None:
+        self._journal: Final = journal
+        self._caches: Final = caches
+        self.seen = seen
+        """The newest record that this process has seen, perhaps in an earlier start."""
+        self.last: Record | None = None
+        """The last record that was replayed; None if the replay must begin again."""
+        self.cache: Cache | None = None
+        self.is_whole = False
+        """Whether the cache has everything up to ``last``."""
+        self.is_behind = True
+        """Whether the journal probably has more records."""
+        self.has_resigned = False
+        """Whether the writer of ``last`` has stopped."""
+        self.began = 0
+        """The record with which the replay began."""
+        self.entered_bytes = 0
+        """Of all records that this process has replayed or written."""
+        self._bodies: list[bytes] = []
+        """The beginning of a message."""
+
+    def reset(self) -> None:
+        """Makes the replay begin again."""
+        self.last = self.cache = None
+        self.is_whole = self.has_resigned = False
+        self.is_behind = True
+        self._bodies = []
+
+    def check_cluster(self, head: Record) -> None:
+        """Forgets a cluster that has a successor. Raises :class:`Incompatible` for a foreign one."""
+        seen = self.seen
+        if head.timeline == UNFINISHED or (seen is not None and seen.cluster == head.cluster):
+            return
+        if seen is None or is_successor(head.cluster, seen.cluster):
+            self.seen = head
+            self.reset()
+        elif not is_successor(seen.cluster, head.cluster):
+            raise Incompatible(
+                f"the schema belongs to cluster {head.cluster.hex()}, but this process's cache to cluster "
+                f"{seen.cluster.hex()}: check --database and --database-schema, or start with an empty --data"
+            )
+
+    async def follow(self, head: Record) -> bool:
+        """Replays some records, and returns whether there were any. ``head``: a recent newest record.
+
+        Raises :class:`JournalError`, :class:`Incompatible` and :class:`StoreFailed`.
+        """
+        last = self.last
+        records = await (self._begin(head) if last is None else self._journal.since(last.seq))
+        if last is not None and records:
+            first, *records = records
+            self._saw(first)
+            if (first.seq, first.writer) != (last.seq, last.writer):
+                self.reset()  # Its place was freed, or has another record now.
+                return True
+        size = 0
+        for record in records:
+            if not self._continues(record):
+                self.reset()
+                return True
+            await self._take(record)
+            size += len(record.body) + RECORD_BYTES
+        self.entered_bytes += size
+        self.is_behind = size >= BEHIND_BYTES
+        return size > 0
+
+    def _continues(self, record: Record) -> bool:
+        """Not behind a gap. Nor at the end of a recovery, whose copy replaces everything before it."""
+        last = self.last
+        if last is None:
+            return True
+        return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self.began)
+
+    async def _begin(self, head: Record) -> Sequence[Record]:
+        """The first records of the last whole copy."""
+        if not head.base:
+            return ()
+        if self.seen is not None and self.seen.seq < head.base:
+            for record in (await self._journal.since(self.seen.seq))[:1]:
+                self._saw(record, only_compare=True)
+        records = [record for record in await self._journal.since(head.base - 1) if record.seq >= head.base]
+        if not records or records[0].seq != head.base:
+            raise JournalError(
+                f"the journal lacks record {head.base}, with which its last copy begins; if it comes from a "
+                "dump, wait until that is restored whole, or restore another one"
+            )
+        self.began = head.base
+        return records
+
+    def _saw(self, record: Record, *, only_compare: bool = False) -> None:
+        seen = self.seen
+        if seen is None or (record.cluster == seen.cluster and record.seq > seen.seq):
+            if not only_compare:
+                self.seen = record._replace(body=b"")
+        elif (record.cluster, record.seq) == (seen.cluster, seen.seq) and record.writer != seen.writer:
+            self.seen = seen._replace(seq=DIVERGED)
+
+    async def _take(self, record: Record) -> None:
+        self._saw(record)
+        if self.last is not None and record.writer != self.last.writer:
+            self._bodies, self.has_resigned = [], False  # The former writer may have died within a message.
+        if self.cache is not None:
+            self.cache.written_bytes += len(record.body) + RECORD_BYTES
+        if record.body:
+            self._bodies.append(record.body)
+            if record.body.startswith(LAST):
+                bodies, self._bodies = self._bodies, []
+                for step in steps_of(bodies, record.seq):
+                    await self._replay(step)
+        self.last = record._replace(body=b"")
+
+    async def _replay(self, step: Step) -> None:
+        cache = self.cache
+        if isinstance(step, steps.Identity):
+            if step.level > LEVEL:
+                raise Incompatible(
+                    f"the cluster has level {step.level}, but this release knows levels up to {LEVEL}: use "
+                    "the release of Quorate that wrote it, or a later one"
+                )
+            self.cache = cache or Cache(self._caches.new_store(), step)
+            self.cache.identity = step
+        elif cache is None:
+            raise Incompatible("the journal's last copy does not begin with an identity: restore a backup")
+        elif isinstance(step, steps.Batch):
+            await self._write(cache.store, step)
+        elif isinstance(step, steps.Note):
+            cache.notes.write(step.at, step.data)
+        elif isinstance(step, steps.Copy):
+            if not self.is_whole:
+                await self._write(cache.store, step)
+        elif isinstance(step, steps.Copied):
+            self.is_whole, cache.copy_bytes, cache.written_bytes = True, step.size, 0
+        else:
+            self.has_resigned = True
+
+    async def _write(self, store: RocksStore, step: steps.Batch | steps.Copy) -> None:
+        batch = RocksBatch(store.last_round + 1)
+        batch.rows.extend(step.rows)
+        if isinstance(step, steps.Batch):
+            batch.ranges = step.ranges
+        while not batch.is_empty and not store.write(batch):
+            if store.space.free < store.space.reserve:
+                raise StoreFailed("the disk of the cache is full: free some space, or choose another --data")
+            await self._caches.sleep(STALL_MS)

@@ -1,0 +1,40 @@
+"""Ends a process whose cache's disk is full, if another one can serve. Its node would refuse new data."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.storage.database.reports import active_report, lacked_machines
+from quorate.shards.storage.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+
+PATIENCE_S: Final = {STANDBY: 3.0, ACTIVE: 8.0}
+"""By role. If all share the disk, the standbys end first, and the active process goes on serving reads."""
+
+
+class FullDisk:
+    """Runs on the thread of the roles."""
+
+    def __init__(self, roles: Roles) -> None:
+        self._roles: Final = roles
+        self._since_s: float | None = None
+
+    def check(self) -> None:
+        """Call it after each report. Raises :class:`StoreFailed`."""
+        roles, now_s = self._roles, time.monotonic()
+        look, cache = roles.look, roles.follower.cache
+        if look is None or cache is None or cache.store.space.free >= cache.store.space.reserve:
+            self._since_s = None
+            return
+        if self._since_s is None:
+            self._since_s = now_s
+        needed = STANDBY if roles.role == ACTIVE else ACTIVE
+        others = [one for one in look.reports if one.id != roles.id and one.role == needed]
+        able = [one for one in others if not lacked_machines(one, active_report(look))]
+        has_other = any(max(one.silent_ms, one.lag_ms) <= 2 * LOOK_MS for one in able)
+        if has_other and not roles.problem and now_s - self._since_s >= PATIENCE_S.get(roles.role, 0.0):
+            raise StoreFailed(
+                f"the disk of the cache has less than {cache.store.space.reserve >> 20} MiB free, so another "
+                "process serves: free some space, or choose another --data"
+            )

@@ -1,0 +1,57 @@
+"""Decides when the active process converts a journal of format 1. ``migration.sql`` does the work.
+
+Older releases refuse the new format. So it waits for ``quorate cluster upgrade``, as all steps do that leave
+no way back.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_PLAIN_JOURNAL
+from quorate.shards.storage.database.journal import FORMAT, JournalError
+from quorate.shards.storage.database.ports import Ports
+from quorate.shards.storage.database.postgres import PostgresJournal
+from quorate.shards.storage.database.roles import ACTIVE, Roles
+
+RETRY_S: Final = 60.0
+"""After an error."""
+
+
+class Migration:
+    """Runs on the thread of the roles."""
+
+    def __init__(self, journal: PostgresJournal, roles: Roles, tell: Callable[[str, bool], None]) -> None:
+        """``tell`` logs an event, and whether it is a problem."""
+        self._journal: Final = journal
+        self._roles: Final = roles
+        self._tell: Final = tell
+        self._due_s = 0.0
+        self._is_waiting = False
+
+    def step(self) -> None:
+        """Converts the journal if its time has come. Call it after each report."""
+        if not self._is_due():
+            return
+        try:
+            if self._journal.migrate():
+                self._tell(f"the journal now has format {FORMAT}", False)
+            elif not self._is_waiting:
+                self._is_waiting = True
+                self._tell(f"the journal gets format {FORMAT} once no dump or transaction uses it", False)
+        except JournalError as error:
+            self._due_s = time.monotonic() + RETRY_S
+            self._tell(f"converting the journal has failed, and is tried again in a minute: {error}", True)
+
+    def _is_due(self) -> bool:
+        roles = self._roles
+        look, cache = roles.look, roles.follower.cache
+        if look is None or look.format == FORMAT or cache is None or roles.role != ACTIVE or roles.problem:
+            return False
+        # Some releases know the level, but not the format.
+        gone_ms = roles.settings.gone_ms
+        formats = [Ports.decode(one.ports).format for one in look.reports if one.silent_ms <= gone_ms]
+        is_agreed = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL and min(formats, default=FORMAT) >= FORMAT
+        return is_agreed and time.monotonic() >= self._due_s

@@ -1,0 +1,264 @@
+"""The journal in a schema of PostgreSQL. ``tables.sql`` and ``schema.sql`` define it.
+
+A schema of format 1 has functions with nearly the same arguments. Processes use those until ``migration.py``
+converts it, so older releases can run beside them.
+"""
+
+from __future__ import annotations
+
+import json
+import struct
+from collections.abc import Sequence
+from importlib import resources
+from typing import Any, Final
+
+from quorate.shards.logs import log
+from quorate.shards.storage.database.connection import Connection, Rows
+from quorate.shards.storage.database.journal import (
+    FORMAT,
+    UNFINISHED,
+    Incompatible,
+    JournalError,
+    Look,
+    NoJournal,
+    Record,
+    Refused,
+    Report,
+)
+
+_I64: Final = struct.Struct(">q")
+_I32: Final = struct.Struct(">i")
+_FIND: Final = b"""
+SELECT n.oid IS NOT NULL,
+    EXISTS (SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_format'),
+    EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname IN ('journal', 'processes'))
+FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1::text
+"""
+_NAMESAKE: Final = b"""
+SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
+WHERE lower(nspname) = $1::text AND proname = 'journal_format' AND nspname <> $1::text
+"""
+_ROUTINES: Final = ("format", "begin", "first", "append", "since", "look", "free", "add_part", "timeline")
+"""Of all formats."""
+_LACKED: Final = b"""
+WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
+tables AS (
+    SELECT c.oid, relname FROM pg_class c, place
+    WHERE relnamespace = place.oid AND relname IN ('journal', 'processes'))
+SELECT format('GRANT USAGE ON SCHEMA %I TO %I', $1::text, current_user) FROM place
+WHERE NOT has_schema_privilege(oid, 'USAGE')
+UNION ALL
+SELECT format('GRANT %s ON %I.%I TO %I', string_agg(one, ', '), $1::text, relname, current_user)
+FROM tables, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) one WHERE NOT has_table_privilege(oid, one)
+GROUP BY relname
+UNION ALL
+SELECT format('ALTER TABLE %I.%I DISABLE ROW LEVEL SECURITY', $1::text, relname) FROM tables
+WHERE row_security_active(oid)
+UNION ALL
+SELECT format('GRANT EXECUTE ON ROUTINE %s TO %I',
+    string_agg(pronamespace::regnamespace || '.' || proname, ', '), current_user)
+FROM pg_proc p, place
+WHERE (pronamespace = place.oid AND proname ~ '^journal_(format|begin|first|append|since|look)$'
+    OR p.oid = 'pg_current_xact_id'::regproc) AND NOT has_function_privilege(p.oid, 'EXECUTE')
+HAVING count(*) > 0
+"""
+"""The statements that would give the role the rights that it lacks."""
+_FORMER: Final = b"""
+SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
+        SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
+        AND NOT pg_has_role(relowner, 'USAGE')),
+    NOT EXISTS (
+        SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_append' AND prokind = 'f'
+        AND strpos(prosrc, 'FROM "' || nspname || '".journal ') = 0)
+FROM pg_namespace n WHERE nspname = $1::text
+"""
+"""For format 1: whether the role may create and truncate partitions, and whether the functions name this
+schema."""
+_CALLS: Final = {
+    1: {
+        "append": "SELECT * FROM {schema}.journal_append($1, $2, $3, $4, $5, $6, $9, $7, $8)",
+        "since": "SELECT * FROM {schema}.journal_since($1)",
+        "look": "SELECT * FROM {schema}.journal_look($1, $2)",
+    },
+    2: {
+        "append": "CALL {schema}.journal_append({path}, $1, $2, $3, $4, $5, $6, $7, $8)",
+        "since": "SELECT * FROM {schema}.journal_since({path}, $1)",
+        "look": "CALL {schema}.journal_look({path}, $1, $2, NULL)",
+    },
+}
+"""By format."""
+_YES: Final = b"\1"
+
+
+class PostgresJournal:
+    """See :class:`quorate.shards.storage.database.journal.Journal`. Its methods block."""
+
+    def __init__(self, connection: Connection, schema: str) -> None:
+        """``schema`` has only letters, digits, ``_`` and ``-``."""
+        self.connection: Final = connection
+        self.schema: Final = schema
+        self._quoted: Final = f'"{schema}"'
+        self._format = 0
+        """As found on this connection; 0 before that."""
+        # Behind a pooler, another program's temporary table would otherwise hide one of these.
+        path = f"'{self._quoted}, pg_temp'"
+        self._calls: Final = {
+            (number, name): call.format(schema=self._quoted, path=path).encode()
+            for number, calls in _CALLS.items() for name, call in calls.items()
+        }
+
+    @property
+    def _where(self) -> str:
+        return f"the schema {self.schema} of database {self.connection.place}"
+
+    @property
+    def removal(self) -> str:
+        """The statements that delete the cluster, and nothing else that the schema has."""
+        routines = ", ".join(f"{self._quoted}.journal_{name}" for name in _ROUTINES)
+        tables = f"{self._quoted}.journal, {self._quoted}.processes"
+        return f"DROP TABLE {tables}; DROP ROUTINE IF EXISTS {routines}"
+
+    def _run(self, name: str, values: Sequence[bytes], of_format_1: Sequence[bytes] = ()) -> Rows:
+        if not (self._format and self.connection.is_connected):
+            self._format = 0
+            self._format = self._check()
+        if self._format == 1:
+            try:
+                return self.connection.run(self._calls[1, name], [*values, *of_format_1])
+            except NoJournal:  # The migration drops the functions.
+                self._format = 0
+                if self._check() == 1:
+                    raise
+            self._format = FORMAT
+        return self.connection.run(self._calls[FORMAT, name], values)
+
+    def _ask(self, sql: bytes) -> Rows:
+        return self.connection.run(sql, [self.schema.encode()])
+
+    def _read_format(self) -> int:
+        [[found]] = self.connection.run(f"SELECT {self._quoted}.journal_format()".encode())
+        return int(found)
+
+    def _check(self) -> int:
+        """Checks the schema and the role's rights, and returns the format."""
+        [[_, has_format, has_tables]] = self._ask(_FIND)
+        if has_format != _YES:
+            if has_tables == _YES:
+                raise Incompatible(
+                    f"{self._where} has tables of another program: choose another --database-schema"
+                )
+            for [name] in self._ask(_NAMESAKE):
+                raise Incompatible(
+                    f"{self._where} has no journal, but {name.decode()} has one, and --database-schema "
+                    f'counts in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted}'
+                )
+            raise NoJournal(f"{self._where} has no journal")
+        if lacked := self._ask(_LACKED):
+            remedy = "; ".join(one.decode() for [one] in lacked)
+            raise Refused(f"the role lacks rights in {self._where}; as its owner, run: {remedy}")
+        found = self._read_format()
+        if found not in _CALLS:
+            raise Incompatible(
+                f"{self._where} has format {found}, but this release reads formats up to {FORMAT}: use the "
+                "release of Quorate that wrote it, or a later one"
+            )
+        return self._check_format_1() if found == 1 else found
+
+    def _check_format_1(self) -> int:
+        [[is_owner, names_itself]] = self._ask(_FORMER)
+        if is_owner != _YES:
+            raise Refused(
+                f"{self._where} has format 1, for which the role must own the schema and its tables: use "
+                "their owner until `quorate cluster upgrade` has converted it"
+            )
+        if names_itself == _YES:
+            return 1
+        if not self.migrate():  # Its functions would use the schema that has its former name.
+            raise JournalError(f"{self._where} was renamed; its conversion waits for a dump or a lock")
+        return self._check()
+
+    def _script(self, sql: str) -> None:
+        """Runs statements in the schema. They are one message, so their commit waits for no other one."""
+        settings = f"SET LOCAL search_path = {self._quoted}, pg_temp; SET LOCAL lock_timeout = '1s'"
+        self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
+
+    def migrate(self) -> bool:
+        """Converts format 1. Returns False if the tables are in use. Raises :class:`JournalError`."""
+        self._format = 0
+        self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
+        if self._read_format() == 1:
+            return False
+        self._warn_of_subscribers(f"there, run `{self.removal}`, drop the empty schema, and load")
+        return True
+
+    def _warn_of_subscribers(self, remedy: str) -> None:
+        published = f"SELECT 1 FROM pg_publication_tables WHERE schemaname = '{self.schema}'"
+        if self.connection.run(f"{published} AND tablename = 'journal'".encode()):
+            log.warning(
+                f"{self._where} has new tables, which its subscribers need: {remedy} "
+                f"the output of `pg_dump --schema-only --schema {self.schema}`"
+            )
+
+    async def create(self, first: Record) -> None:
+        """Creates the schema unless it exists, so a role that may not create schemas can use its own. The
+        record gets the present timeline, unless it is unfinished. If another process is quicker, its journal
+        stays."""
+        timeline = str(UNFINISHED) if first.timeline == UNFINISHED else "journal_begin()"
+        writer, cluster, body = (f"decode('{one.hex()}', 'hex')" for one in (first[1], first[2], first.body))
+        [[has_schema, has_format, _]] = self._ask(_FIND)
+        if has_format == _YES:
+            return
+        try:
+            self._script("".join([
+                "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
+                # This fails if the role may not use the schema. The path would then lead to temporary tables.
+                f"SELECT to_regclass('{self._quoted}.journal');",
+                _source("tables.sql"), _source("schema.sql"),
+                "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
+                f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
+            ]))
+        except Refused as error:
+            raise Refused(
+                f"{error}; to create {self._where}, the role must own the schema, or be allowed to create it"
+            ) from None
+        except JournalError:
+            if self._ask(_FIND)[0][1] != _YES:
+                raise
+            return
+        self._warn_of_subscribers("there, load")
+
+    async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+        if report is not None and report.ports:
+            report = report._replace(address=f"{report.address} {report.ports}", ports="")
+        values = [json.dumps(one, default=bytes.hex).encode() for one in (report, list(forget))]
+        [[answer]] = self._run("look", values)
+        seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
+        head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
+        size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
+        return Look(head, age_ms, timeline, is_copy, size, [_report(one) for one in reports], self._format)
+
+    async def since(self, seq: int) -> Sequence[Record]:
+        return [
+            Record(_I64.unpack(number)[0], writer, cluster, _I64.unpack(base)[0], _I32.unpack(line)[0], body)
+            for number, writer, cluster, base, line, body in self._run("since", [_I64.pack(seq)])
+        ]
+
+    async def append(self, record: Record, former: bytes, timeline: int) -> None:
+        seq, writer, cluster, base, written_on, body, turns = record
+        values = _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(written_on), body
+        self._run("append", [*values, former, _I32.pack(timeline)], [_YES if turns else b"\0"])
+
+
+def is_published(connection: Connection) -> bool:
+    """Whether the database sends the rows of each new table to subscribers, which stop if they lack it."""
+    return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
+
+
+def _source(name: str) -> str:
+    return resources.files(__package__).joinpath(name).read_text(encoding="utf-8")
+
+
+def _report(fields: list[Any]) -> Report:
+    fields[0], fields[6] = bytes.fromhex(fields[0]), bytes.fromhex(fields[6])
+    fields[2], _, ports = fields[2].partition(" ")
+    return Report(*fields)._replace(ports=ports)

@@ -1,0 +1,293 @@
+"""Finds the server that accepts writes, among the hosts of a URL.
+
+libpq would try one host after the other, so a silent one would cost its whole time limit. It would also
+believe what a pooler remembers of a server's role. This module dials all hosts at once, and asks each server.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import re
+import selectors
+import socket
+import threading
+import time
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import psycopg
+from psycopg import pq
+from psycopg.conninfo import make_conninfo
+
+from quorate.shards.storage.database.journal import JournalError, Refused
+from quorate.shards.storage.database.url import place_of, server_of, setting, without_secrets
+
+VERSION_MIN: Final = 13
+CONNECT_S: Final = 3
+"""For each address, unless the URL or ``PGCONNECT_TIMEOUT`` says otherwise."""
+ROUND_S: Final = 0.4
+"""Each host is dialled this often, even while earlier tries wait: its address may have moved since."""
+READ_ONLY: Final = "the server is read-only: name the primary server, or list all hosts in the URL"
+_TRIES_MAX: Final = 8
+"""At a time, for one host."""
+_OTHERS_S: Final = 0.15
+"""After a primary has answered, the other hosts have this time to show a later timeline. A process that
+knows no timeline yet gives them ``CONNECT_S``, since it could not tell a former primary."""
+_POLL_S: Final = 0.05
+_ASK: Final = b"""
+SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
+    left(pg_walfile_name(CASE WHEN NOT pg_is_in_recovery() THEN '0/1'::pg_lsn END), 8)
+"""
+_UNSUPPORTED: Final = (b"0A000", b"42501", b"42883", b"55000")
+"""The codes with which a server lacks a function, or withholds it."""
+_PASSING: Final = re.compile(
+    "too many|slots are reserved|no more connections|server_login_retry|cannot connect to server|_timeout$"
+    "|server conn crashed|the database system is|terminating connection"
+)
+"""Refusals that end by themselves: of a server that is full or restarts, and of pgbouncer meanwhile."""
+_FINAL: Final = re.compile(
+    "authentication failed|no password|does not exist|no such (database|user)|pg_hba.conf|permission denied"
+    "|not permitted|certificate|SSL (was )?required|invalid |unrecognized |unsupported |service file"
+    "|definition of service|could not parse"
+)
+"""Refusals that last until an operator changes something."""
+
+Parameters = Mapping[str, str]
+
+
+class Primary(NamedTuple):
+    """A connection to a server that accepts writes."""
+
+    connection: psycopg.Connection[Any]
+    place: str
+    """For messages."""
+    timeline: int
+    started: bytes
+    """Tells this server from another one, and from its own next start."""
+
+
+class _ReadOnly(JournalError):
+    """The server is a replica."""
+
+
+def find_primary(
+    parameters: Parameters, timeline: int, place: str, gives_up: Callable[[], bool]
+) -> Primary | None:
+    """Connects to the primary. ``timeline`` and ``place``: those of the last one; 0 if there was none. None
+    once ``gives_up`` is true. Raises :class:`JournalError` if all hosts fail."""
+    with closing(_Search(parameters, timeline, place)) as search:
+        while (found := search.poll()) is None and not gives_up():
+            pass
+        return found
+
+
+class _Search:
+    """Dials on other threads, since neither libpq nor the resolver can be interrupted."""
+
+    def __init__(self, parameters: Parameters, timeline: int, place: str) -> None:
+        self._parameters: Final = parameters
+        self._timeline: Final = timeline
+        self._place: Final = place
+        self._hosts: Final = _hosts_of(parameters)
+        self._changed: Final = threading.Condition()
+        self._tries: Final = [0] * len(self._hosts)
+        self._rounds = 0
+        self._round_s = 0.0
+        self._failures: Final[dict[int, BaseException]] = {}
+        """By host. Only its first try counts, so that later ones cannot fail before a slow one succeeds."""
+        self._found: Final[dict[int, Primary]] = {}
+        self._choice_s = math.inf
+        self._is_over = False
+
+    def poll(self) -> Primary | None:
+        with self._changed:
+            now_s, found = time.monotonic(), self._found
+            have_answered = len(found.keys() | self._failures.keys()) == len(self._hosts)
+            if found and (have_answered or now_s >= self._choice_s):
+                return found.pop(max(found, key=self._rank))
+            if have_answered:
+                raise self._failure()
+            if now_s >= self._round_s and not found:
+                for number, tries in enumerate(self._tries):
+                    if tries < _TRIES_MAX:
+                        self._tries[number] += 1
+                        dial = partial(self._try, number, self._rounds)
+                        threading.Thread(target=dial, name="database dial", daemon=True).start()
+                self._rounds, self._round_s = self._rounds + 1, now_s + ROUND_S
+            self._changed.wait(_POLL_S)
+        return None
+
+    def _rank(self, number: int) -> tuple[int, bool, int]:
+        """Two replicas of one server get the same timeline when each is promoted. Then the last primary is
+        the one that has this process's records."""
+        found = self._found[number]
+        return found.timeline, found.place == self._place, -number
+
+    def close(self) -> None:
+        with self._changed:
+            self._is_over = True
+            for unused in self._found.values():
+                unused.connection.close()
+
+    def _try(self, number: int, round_number: int) -> None:
+        outcome: Primary | BaseException
+        try:
+            outcome = _dial_host(self._hosts[number], self._timeline, round_number)
+        except BaseException as error:
+            outcome = error
+        with self._changed:
+            self._tries[number] -= 1
+            if isinstance(outcome, BaseException):
+                if not round_number:
+                    self._failures[number] = outcome
+            elif self._is_over or number in self._found:
+                outcome.connection.close()
+            else:
+                self._found[number] = outcome
+                wait_s = _OTHERS_S if self._timeline else CONNECT_S
+                self._choice_s = min(self._choice_s, time.monotonic() + wait_s)
+            self._changed.notify()
+
+    def _failure(self) -> BaseException:
+        """A host may be in a failover, so only the refusal of all is final. But they share passwords."""
+        errors = [self._failures[number] for number in range(len(self._hosts))]
+        for error in errors:
+            if not isinstance(error, JournalError):
+                return error
+        if len(errors) == 1:
+            is_final = isinstance(errors[0], Refused | _ReadOnly)
+            text = READ_ONLY if isinstance(errors[0], _ReadOnly) else str(errors[0])
+        else:
+            refusals = [str(error) for error in errors if isinstance(error, Refused)]
+            is_final = len(refusals) == len(errors) or any("password" in one for one in refusals)
+            reasons = (f"{server_of(host)}: {error}" for host, error in zip(self._hosts, errors, strict=True))
+            text = f"no host accepts writes; {'; '.join(reasons)}"
+        return (Refused if is_final else JournalError)(f"database {place_of(self._parameters)}: {text}")
+
+
+def _hosts_of(given: Parameters) -> list[Parameters]:
+    """The parameters for each host. Raises :class:`Refused`."""
+    parameters = {"fallback_application_name": "quorate", **given}
+    if setting(given, "service"):  # Only libpq reads its file, and only as it begins to connect.
+        probe = pq.PGconn.connect_start(make_conninfo("", **given).encode())
+        options = {one.keyword.decode(): one.val for one in probe.info}
+        probe.finish()
+        for name in ("host", "hostaddr", "port", "connect_timeout"):
+            if value := options[name]:
+                parameters[name] = value.decode()
+    parameters.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or str(CONNECT_S))
+    parameters.update(client_encoding="UTF8", target_session_attrs="any")
+    texts = {name: setting(parameters, name) for name in ("host", "hostaddr", "port")}
+    lists = {name: text.split(",") for name, text in texts.items() if text}
+    count = max(map(len, lists.values()), default=1)
+    if len(lists.get("port", ())) == 1:
+        lists["port"] *= count
+    if any(len(values) != count for values in lists.values()):
+        raise Refused(f"database {place_of(given)}: give one port for all hosts, or one for each")
+    return [{**parameters, **{name: values[at] for name, values in lists.items()}} for at in range(count)]
+
+
+def _dial_host(host: Parameters, timeline: int, round_number: int) -> Primary:
+    """Tries the addresses of a host. Each round begins with another one, since one may be silent."""
+    name, addresses = host.get("host", ""), [host]
+    if name and not name.startswith(("/", "@")) and not host.get("hostaddr"):
+        try:
+            resolved = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            reason = getattr(error, "strerror", "it is no valid name")
+            raise JournalError(f"cannot resolve the host: {reason}") from None
+        addresses = [{**host, "hostaddr": one} for one in dict.fromkeys(str(one[4][0]) for one in resolved)]
+    errors: list[JournalError] = []
+    for at in range(round_number, round_number + len(addresses)):
+        try:
+            return _dial(addresses[at % len(addresses)], timeline)
+        except JournalError as error:
+            errors.append(error)
+    # If one address is a replica and another is down, the primary may be failing over.
+    raise max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
+
+
+def _dial(address: Parameters, known: int) -> Primary:
+    connection = _connect(address)
+    try:
+        version = connection.info.server_version // 10_000
+        if version < VERSION_MIN:
+            raise Refused(f"the server runs PostgreSQL {version}; use {VERSION_MIN} or later")
+        is_read_only, started, file = _ask(connection.pgconn, address)
+        if is_read_only == b"on":
+            raise _ReadOnly("it is read-only")
+        timeline, info = int(file, 16), connection.info
+        if timeline < known:
+            raise JournalError(
+                f"it is on timeline {timeline}, not {known}, and so may be a former primary; if it was "
+                "restored or upgraded, stop all processes and run `quorate recover --database`"
+            )
+        place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
+        return Primary(connection, place, timeline, started)
+    except BaseException:
+        connection.close()
+        raise
+
+
+def _connect(address: Parameters) -> psycopg.Connection[Any]:
+    """libpq gives no code for a failed connection, and its ping stops all threads while a host is silent.
+    So the words decide whether a refusal is final. In doubt a process waits, and logs them."""
+    try:
+        return psycopg.connect(make_conninfo("", **address), autocommit=True)
+    except psycopg.Error as error:
+        said = str(error)
+        # The server may speak another language. It puts two spaces before its own words.
+        is_after_password = error.pgconn is not None and error.pgconn.used_password and ":  " in said
+        is_final = isinstance(error, psycopg.ProgrammingError) or is_after_password or _FINAL.search(said)
+    text = _reason(said, address)
+    if re.search("password authentication|no password|SASL authentication", said):
+        text = f"{text}; check the password in the URL, in PGPASSWORD or in the password file"
+    elif "timeout expired" in said:
+        limit = address["connect_timeout"]
+        text = f"{text}; if a login takes more than {limit} s, raise connect_timeout in the URL"
+    raise (Refused if is_final and not _PASSING.search(said) else JournalError)(text)
+
+
+def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
+    """Runs ``_ASK`` within a time limit: a pooler accepts connections while its server is away."""
+    limit_s = max(CONNECT_S, float(address["connect_timeout"]))
+    end_s, results = time.monotonic() + limit_s, []
+    try:
+        wire.send_query(_ASK)
+        with selectors.DefaultSelector() as selector:
+            selector.register(wire.socket, selectors.EVENT_READ)
+            while True:
+                while wire.is_busy():
+                    if not selector.select(end_s - time.monotonic()):
+                        raise JournalError(f"no answer within {limit_s:g} s")
+                    wire.consume_input()
+                if (result := wire.get_result()) is None:
+                    break
+                results.append(result)
+    except psycopg.Error as error:
+        if not results:  # A pooler says why it hangs up.
+            raise JournalError(_reason(str(error), address)) from None
+    result = results[0]
+    if result.status == pq.ExecStatus.TUPLES_OK:
+        return [result.get_value(0, column) or b"" for column in range(result.nfields)]
+    said = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
+    text = _reason(said.decode(errors="replace"), address)
+    if result.error_field(pq.DiagnosticField.SQLSTATE) in _UNSUPPORTED:
+        raise Refused(
+            f"{text}; Quorate calls pg_walfile_name() and pg_postmaster_start_time() to notice failovers and "
+            "restores: allow them, or choose a server that has them; on Aurora, try "
+            "rds.logical_replication = 1"
+        )
+    raise JournalError(text)
+
+
+def _reason(said: str, address: Parameters) -> str:
+    return one_line(without_secrets(re.sub(r"^(connection (failed|is bad): )+", "", said), address))
+
+
+def one_line(said: str) -> str:
+    """A message of libpq without its guesses, which it indents."""
+    return " ".join(re.sub(r"\n\t.*", "", said).split())

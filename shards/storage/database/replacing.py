@@ -1,0 +1,37 @@
+"""Replaces the journal's contents with a store that was made offline, for ``snapshot restore`` and
+``recover``.
+
+The records are marked as unfinished, except the last. So no process takes over from a part of the copy, or
+from the former contents after an interruption.
+"""
+
+from __future__ import annotations
+
+import secrets
+
+from quorate.shards.storage.database.journal import UNFINISHED, Journal, Look, Record
+from quorate.shards.storage.database.shipping import Cache, ShippingStore
+from quorate.shards.storage.database.steps import BODY_BYTES
+from quorate.shards.storage.database.writer import Writer
+
+
+async def seize(journal: Journal, look: Look) -> Writer:
+    """Takes the journal over as it was at ``look``, whatever it lacks. Raises ``JournalError``."""
+    head = look.head
+    takeover = Record(head.seq + 1, secrets.token_bytes(16), head.cluster, head.base, UNFINISHED)
+    await journal.append(takeover, head.writer, look.timeline)
+    return Writer(journal, head.writer, takeover, look.timeline, kept_bytes=0)
+
+
+async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:
+    """Copies a store into a journal that was seized, and leaves it to the first process that takes over.
+    Raises ``JournalError``."""
+    store = ShippingStore(cache, 0, BODY_BYTES // 2)
+    store.begin_copy()
+    while store.copy_slice():
+        writer.add(store.take())
+        await writer.flush()
+    store.resign()
+    writer.add(store.take())
+    writer.finish(cluster)
+    await writer.flush()

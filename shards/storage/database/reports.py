@@ -1,0 +1,23 @@
+"""What the reports of the processes say: which one is active, and what another lacks to succeed it."""
+
+from __future__ import annotations
+
+from quorate.shards.storage.database.journal import Look, Report
+from quorate.shards.storage.database.ports import Ports
+from quorate.shards.storage.database.roles import ACTIVE
+
+
+def active_report(look: Look | None) -> Report | None:
+    """The last process that has taken over, as far as the reports tell. It may have died since."""
+    if look is None:
+        return None
+    actives = (one for one in look.reports if one.role == ACTIVE and one.cluster == look.head.cluster)
+    return max(actives, key=lambda one: one.seen, default=None)
+
+
+def lacked_machines(report: Report, active: Report | None) -> list[str]:
+    """The machines of users that only ``active`` knows. If one is in use, a takeover ends the process."""
+    told = Ports.decode(report.ports)
+    if active is None or told.format == 1:  # Older releases do not name their machines.
+        return []
+    return sorted(set(Ports.decode(active.ports).machines).difference(told.machines))

@@ -1,0 +1,418 @@
+"""The life of a process: it follows the journal as a standby, takes over, serves, and is deposed or resigns.
+
+All of it runs on one thread, beside the node's event loop, and is the only user of the journal.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import deque
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, Protocol
+
+from quorate.primitives.levels import LEVEL
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.telemetry.counts import BOUNDS_US, Durations
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.follower import Caches, Follower
+from quorate.shards.storage.database.growth import Growth
+from quorate.shards.storage.database.journal import (
+    UNFINISHED,
+    Incompatible,
+    Journal,
+    JournalError,
+    Look,
+    NoJournal,
+    Record,
+    Refused,
+    Report,
+    is_ahead,
+    objection,
+    witness,
+)
+from quorate.shards.storage.database.shipping import SLICE_BYTES, ShippingStore
+from quorate.shards.storage.database.writer import KEPT_BYTES, Deposed, Writer
+
+if TYPE_CHECKING:
+    from random import Random
+
+LOADING: Final = "loading"
+"""The role of a process whose cache has not caught up with the journal yet."""
+STANDBY: Final = "standby"
+ACTIVE: Final = "active"
+POLL_MS: Final = 50
+"""A standby reads the journal this often."""
+BEAT_MS: Final = 100
+"""The active process ships steps for which no sync is requested after this time."""
+RETRY_MS: Final = 200
+LOOK_MS: Final = 1000
+"""Each process reports this often."""
+SILENT_MS: Final = 5000
+"""See :attr:`RoleSettings.gone_ms`."""
+RETURN_MS: Final = 1000
+"""When one process has reached the database after an outage, each other one that runs does so within this
+time. It only decides how long to wait for them."""
+FORGET_MS: Final = 60_000
+"""The report of a process that has died stays for this time."""
+START_MS: Final = 60_000
+"""For so long the active process keeps standbys waiting while its node starts."""
+COMMITS_KEPT: Final = 1000
+LOG_TAIL_ENTRIES: Final = 64
+"""No follower needs the tails of the groups' logs."""
+
+
+@dataclass(frozen=True, slots=True)
+class RoleSettings:
+    """What a process calls itself, and how it acts. Tests use smaller sizes."""
+
+    name: str
+    address: str
+    release: str = ""
+    takeover_ms: int = 2000
+    """A standby takes over after the journal was silent for this time. The active process stops its node
+    after the database has failed for this time."""
+    is_lossless: bool = False
+    """Whether the operator has declared that failovers of the database lose nothing."""
+    ports: str = ""
+    """See :class:`~quorate.shards.storage.database.journal.Report`."""
+    turn_bytes: int = 64 << 20
+    slice_bytes: int = SLICE_BYTES
+    kept_bytes: int = KEPT_BYTES
+    body_bytes: int = steps.BODY_BYTES
+
+    @property
+    def gone_ms(self) -> int:
+        """A process that has not reported for this time counts as gone."""
+        return max(SILENT_MS, self.takeover_ms)
+
+
+class Stopping(Exception):
+    """The process is to end."""
+
+
+class Host(Caches, Protocol):
+    """What runs the node. :meth:`sleep` and :meth:`wanted` raise :class:`Stopping` once the node has stopped
+    for good."""
+
+    def start_node(self, store: ShippingStore, cluster: bytes) -> None:
+        """Starts the node, and does not wait for it."""
+
+    async def wanted(self, timeout_ms: int) -> int | None:
+        """Waits until the node requests a sync, and returns its round. None after ``timeout_ms``."""
+
+    def synced(self, round_number: int) -> None:
+        """Tells the node that this round is durable."""
+
+    def requested(self) -> int | None:
+        """The last round for which the node has requested a sync, if any. It stays for :meth:`wanted`."""
+
+    def proven(self, round_number: int) -> None:
+        """Tells the node that this process was still the active one after it had written this round."""
+
+    async def stop_node(self) -> None:
+        """Stops the node if it runs, and waits until it no longer uses the store."""
+
+    def changed(self, event: str, is_problem: bool) -> None:
+        """The role or the problem has changed, or something happened that belongs in the log."""
+
+    def looked(self, seen: Record | None) -> None:
+        """The process has reported to the database. ``seen`` is worth keeping for its next start."""
+
+
+def engine_settings(settings: EngineSettings, cluster: bytes) -> EngineSettings:
+    """The settings of an engine on a :class:`ShippingStore`."""
+    tail = min(settings.log_tail_entries, LOG_TAIL_ENTRIES)
+    return replace(settings, cluster_id=cluster, shares_store=True, log_tail_entries=tail)
+
+
+class Roles:
+    """One process. Other threads may read its public attributes."""
+
+    def __init__(
+        self, journal: Journal, host: Host, settings: RoleSettings, clock: Clock, random: Random,
+        seen: Record | None = None,
+    ) -> None:
+        """``seen``: the newest record that an earlier start with the same cache has seen."""
+        self._journal: Final = journal
+        self._host: Final = host
+        self.settings: Final = settings
+        self._clock: Final = clock
+        self._random: Final = random
+        self.follower: Final = Follower(journal, host, seen)
+        self._look_due_ms = 0
+        self.id: Final = random.randbytes(16)
+        self.role = LOADING
+        self.problem = ""
+        """Why the process can neither serve nor take over at present; empty if it can."""
+        self.doubt = ""
+        """The node sets it if a client has seen more. That is normal if this process was deposed."""
+        self.lost_writes = ""
+        """The same, once this process has proven to be the active one."""
+        self.look: Look | None = None
+        """The journal at the last report."""
+        self.growth: Final = Growth()
+        self.commits: Final = Durations()
+        self.recent_commits_us: Final[deque[int]] = deque(maxlen=COMMITS_KEPT)
+        self.takeovers = 0
+        self.errors = 0
+        """Statements that failed."""
+
+    async def run(self) -> None:
+        """Runs until the host stops. Raises :class:`Refused` if the first contact with the database fails for
+        good, :class:`Incompatible`, and errors of the cache."""
+        try:
+            while True:
+                writer, store = await self._stand_by()
+                try:
+                    await self._serve(writer, store)
+                except Deposed as reason:
+                    self._become(LOADING, f"this process is no longer active: {reason}", is_problem=True)
+                    self.follower.reset()
+                    self.problem = self.doubt = self.lost_writes = ""
+        except Stopping:
+            await self._leave()
+
+    # --- Reports ------------------------------------------------------------------------------------
+
+    async def _report(self) -> Look:
+        """Reports to the database, and looks at the journal."""
+        settings, seen, last, former = self.settings, self.follower.seen, self.follower.last, self.look
+        report = Report(
+            self.id, settings.name, settings.address, self.role, settings.release, LEVEL,
+            bytes(16) if seen is None else seen.cluster, 0 if seen is None else seen.seq,
+            0 if last is None else last.seq, ports=settings.ports,
+        )
+        gone = [] if former is None else [
+            one.id for one in former.reports
+            if one.silent_ms > FORGET_MS and one.id != self.id and not is_ahead(one, former.head)
+        ]
+        self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
+        look = self.look = await self._journal.look(report, gone)
+        self.follower.check_cluster(look.head)
+        self.growth.note(self._clock.monotonic_ms(), self.follower.entered_bytes, look.size)
+        self._host.looked(self.follower.seen)
+        return look
+
+    async def _leave(self) -> None:
+        """Removes this process from the reports, unless it is a witness of lost records."""
+        if self.look is not None and not self.problem:
+            try:
+                await self._journal.look(None, [self.id])
+            except JournalError as error:
+                self._host.changed(f"this process stays listed for a minute: {error}", False)
+        self._host.looked(self.follower.seen)
+
+    def _become(self, role: str, event: str, *, is_problem: bool = False) -> None:
+        self.role, self._look_due_ms = role, 0
+        self._host.changed(event, is_problem)
+
+    def _set_problem(self, problem: str) -> None:
+        if problem != self.problem:
+            self.problem = problem
+            self._host.changed(problem or "the database is usable again", bool(problem))
+
+    # --- As a standby -------------------------------------------------------------------------------
+
+    async def _stand_by(self) -> tuple[Writer, ShippingStore]:
+        """Follows the journal until this process has taken over."""
+        follower, now_ms = self.follower, self._clock.monotonic_ms
+        heard_ms, has_failed = now_ms(), False
+        # After an outage the active process needs time to reach the database again, and its cache is warm.
+        counted_ms = max(0, self.settings.takeover_ms - RETURN_MS)
+        while True:
+            asked_ms = now_ms()
+            try:
+                look = self.look
+                if look is None or follower.last is None or asked_ms >= self._look_due_ms:
+                    look = await self._report_or_found()
+                problem = objection(look, self.settings.is_lossless)
+                if problem:
+                    self._set_problem(problem)
+                if look.head.timeline == UNFINISHED:
+                    await self._host.sleep(RETRY_MS)
+                    self._look_due_ms = 0
+                    continue
+                if await follower.follow(look.head):
+                    is_old = has_failed and follower.last == look.head  # From before the outage.
+                    heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
+                has_failed = False
+                is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
+                taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
+                self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
+                if taken is not None:
+                    return taken
+                if follower.is_behind:
+                    await self._host.sleep(0)
+                    continue
+                if follower.is_whole and self.role == LOADING:
+                    self._become(STANDBY, "this process is a standby")
+                await self._host.sleep(POLL_MS)
+            except JournalError as error:
+                if self.look is None and isinstance(error, Refused):
+                    raise
+                self._failed(error)
+                await self._host.sleep(RETRY_MS)
+                heard_ms, has_failed = max(heard_ms, now_ms() - counted_ms), True
+
+    def _failed(self, error: JournalError) -> None:
+        self.errors += 1
+        self._look_due_ms = 0
+        self._set_problem(str(error))
+
+    async def _report_or_found(self) -> Look:
+        """Reports. The first process creates the journal, with the copy of an empty store."""
+        try:
+            return await self._report()
+        except NoJournal as error:
+            seen = self.follower.seen
+            if seen is not None:
+                raise NoJournal(
+                    f"{error}, but this process's cache belongs to cluster {seen.cluster.hex()}: check "
+                    "--database and --database-schema, or start with an empty --data to found a new cluster"
+                ) from error
+        cluster, writer, store_id = (self._random.randbytes(16) for _ in range(3))
+        first = steps.Identity(store_id, LEVEL), steps.Copied(0), steps.Resigned()
+        [body] = steps.bodies_of([steps.encode(step) for step in first])
+        await self._journal.create(Record(1, writer, cluster, 1, 1, body))
+        return await self._report()
+
+    async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
+        look, follower, settings = await self._report(), self.follower, self.settings
+        head, last, cache = look.head, follower.last, follower.cache
+        if objection(look, settings.is_lossless) or cache is None or head != last:
+            return None
+        if not follower.is_whole:
+            if follower.began != head.base:  # A failover has lost the end of the copy that it was loading.
+                follower.reset()
+                return None
+            raise Incompatible("the journal's last copy is not whole: restore a backup")
+        takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
+        try:
+            await self._journal.append(takeover, head.writer, look.timeline)
+        except JournalError:
+            if (await self._report()).head == head:
+                raise
+            return None  # Another standby was quicker, or the answer was lost.
+        self.takeovers += 1
+        writer = Writer(
+            self._journal, head.writer, takeover, look.timeline, settings.kept_bytes, settings.body_bytes
+        )
+        return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
+
+    # --- As the active process ----------------------------------------------------------------------
+
+    async def _serve(self, writer: Writer, store: ShippingStore) -> None:
+        """Runs the node, and again after each outage of the database. Raises :class:`Deposed`."""
+        self._note(writer)
+        self._become(ACTIVE, "this process is active")
+        while True:
+            store.cache.store.load()
+            self._host.start_node(store, writer.acknowledged.cluster)
+            try:
+                await self._ship(writer, store)
+            except Stopping:
+                await self._resign(writer, store)
+                raise
+            finally:
+                await self._host.stop_node()
+            self._host.changed("the node stops serving until the database is usable again", True)
+            writer.add(store.take())  # The next engine takes all that its store has for durable.
+            while not await self._settle(writer):
+                await self._host.sleep(RETRY_MS)
+
+    async def _ship(self, writer: Writer, store: ShippingStore) -> None:
+        """Commits the node's steps. Returns when the database has failed for too long."""
+        clock, host = self._clock, self._host
+        starts_until_ms = clock.monotonic_ms() + START_MS
+        while True:
+            wanted = await host.wanted(BEAT_MS)
+            began_us = clock.monotonic_us()
+            writer.add(store.take())
+            if wanted is not None:
+                starts_until_ms = 0
+            elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
+                writer.add_empty()
+            try:
+                while writer.has_unsent:
+                    began_us, asked = clock.monotonic_us(), host.requested()
+                    await writer.send()
+                    self._committed(writer.acknowledged, clock.monotonic_us() - began_us)
+                    if writer.has_unsent:  # Large writes can take longer than a lease lasts.
+                        if asked is not None:
+                            host.proven(asked)
+                        await self._report_if_due(writer)
+                if wanted is not None:
+                    host.synced(wanted)
+                    wanted = None
+                await self._report_if_due(writer)
+            except JournalError as error:
+                self._failed(error)
+                while True:
+                    if clock.monotonic_ms() >= began_us // 1000 + self.settings.takeover_ms:
+                        return  # A standby may be active by now, and another try can take as long again.
+                    if await self._settle(writer):
+                        break
+                    await host.sleep(POLL_MS)
+                if wanted is not None:
+                    host.synced(wanted)
+            finally:
+                self._note(writer)
+
+    def _note(self, writer: Writer) -> None:
+        self.follower.seen = self.follower.last = writer.acknowledged
+
+    def _committed(self, record: Record, took_us: int) -> None:
+        self.follower.entered_bytes += len(record.body) + steps.RECORD_BYTES
+        self.commits.buckets[bisect_left(BOUNDS_US, took_us)] += 1
+        self.commits.sum_us += took_us
+        self.recent_commits_us.append(took_us)
+
+    async def _report_if_due(self, writer: Writer) -> None:
+        if self._clock.monotonic_ms() >= self._look_due_ms:
+            await self._check_witnesses(writer, writer.timeline)
+
+    async def _check_witnesses(self, writer: Writer, timeline: int) -> None:
+        """Reports. Raises :class:`Deposed` if another process has seen more than this writer."""
+        self._note(writer)
+        doubt = self.doubt
+        look = await self._report()
+        if (look.head.writer, look.timeline) != (writer.acknowledged.writer, timeline):
+            return  # The next append fails.
+        if look.head.seq >= writer.acknowledged.seq and (reason := witness(look)):
+            raise Deposed(reason)
+        if doubt and not self.lost_writes:
+            self.lost_writes = doubt
+            self._host.changed(doubt, True)
+
+    async def _settle(self, writer: Writer) -> bool:
+        """Tries to commit all records after an error. Returns whether they are durable. Raises
+        :class:`Deposed`."""
+        try:
+            look = await self._report()
+            repaired = await writer.repair(look)
+            if repaired:
+                self._host.changed(f"the database had lost {repaired} records; they were sent again", True)
+            if look.timeline != writer.timeline and not self.settings.is_lossless:
+                # Another process may have taken over in the lost records. Give it time to say so.
+                await self._host.sleep(RETURN_MS)
+                await self._check_witnesses(writer, look.timeline)
+            await writer.confirm(look.timeline)
+        except JournalError as error:
+            self._failed(error)
+            return False
+        self._note(writer)
+        self._set_problem("")
+        return True
+
+    async def _resign(self, writer: Writer, store: ShippingStore) -> None:
+        """Lets a standby take over at once."""
+        if writer.has_unsent:  # The last append has failed.
+            return
+        store.resign()
+        writer.add(store.take())
+        try:
+            await writer.flush()
+        except JournalError as error:
+            self._failed(error)
+        self._note(writer)

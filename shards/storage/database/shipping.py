@@ -1,0 +1,210 @@
+"""The store of the active process: it writes to the cache, and turns each write into a step for the journal.
+
+The journal would grow without end, so the store is copied into it from time to time, and the records before
+the previous copy are freed. The engine's thread copies a slice of rows between two batches. Each byte that it
+writes pays for copying two, so the copy cannot fall behind.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.types import LogReader, ReplicaId
+from quorate.shards.replica.interfaces.store import Batch, StateView, StoredReplica
+from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.steps import RECORD_BYTES, Identity, encode
+from quorate.shards.storage.store.batch import FAMILIES, RocksBatch
+from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
+from quorate.shards.storage.store.rocks import RocksStore
+
+COPIED_A_BYTE: Final = 2
+SLICE_BYTES: Final = 32 << 10
+ORDINARY: Final = 0
+BEGINS_COPY: Final = 1
+ENDS_COPY: Final = 2
+
+
+class Cache:
+    """Everything that the journal describes, as a process has it."""
+
+    __slots__ = ("copy_bytes", "identity", "notes", "store", "written_bytes")
+
+    def __init__(self, store: RocksStore, identity: Identity) -> None:
+        self.store: Final = store
+        self.identity = identity
+        self.notes: Final = MemoryNotes()
+        self.copy_bytes = 0
+        """The size of the last whole copy."""
+        self.written_bytes = 0
+        """What has entered the journal since that copy ended."""
+
+
+class Message:
+    """Encoded steps that enter the journal together."""
+
+    __slots__ = ("begins_copy", "ends_copy", "steps")
+
+    def __init__(self, begins_copy: bool) -> None:
+        self.begins_copy: Final = begins_copy
+        self.ends_copy = False
+        self.steps: Final[list[bytes]] = []
+
+
+class ShippingStore:
+    """See :class:`quorate.shards.replica.interfaces.store.Store`. While a node runs, the thread that appends
+    may only call :meth:`take`."""
+
+    def __init__(self, cache: Cache, turn_bytes: int, slice_bytes: int = SLICE_BYTES) -> None:
+        """A copy begins when the writes since the last one exceed both its size and ``turn_bytes``."""
+        self.cache: Final = cache
+        self._store: Final = cache.store
+        self._turn_bytes: Final = turn_bytes
+        self._slice_bytes: Final = slice_bytes
+        self._pending: Final[deque[tuple[int, bytes]]] = deque()
+        self._position: tuple[int, bytes] | None = None
+        """The family and the key at which the copy goes on; None between copies."""
+        self._credit = 0
+        self._copied = 0
+        self._log_times: Final[LogTimes] = LogTimes(_ShippedNotes(self), cache.identity.store_id)
+
+    # --- Steps --------------------------------------------------------------------------------------
+
+    def take(self) -> list[Message]:
+        """Takes the steps so far. A copy begins with a message of its own, so that a replay can begin there.
+        """
+        messages: list[Message] = []
+        for _ in range(len(self._pending)):
+            mark, step = self._pending.popleft()
+            if mark == BEGINS_COPY or not messages:
+                messages.append(Message(mark == BEGINS_COPY))
+            messages[-1].steps.append(step)
+            if mark == ENDS_COPY:
+                messages[-1].ends_copy = True
+        return messages
+
+    def ship(self, step: object, credit: int = 0) -> None:
+        """Adds a step that the cache has taken, and copies as many rows as it pays for, plus ``credit``."""
+        size = self._add(step) + RECORD_BYTES
+        cache = self.cache
+        cache.written_bytes += size
+        if self._position is None:
+            if cache.written_bytes <= self._turn_bytes or cache.written_bytes <= cache.copy_bytes:
+                return
+            self.begin_copy()
+        self._credit += COPIED_A_BYTE * size + credit
+        while self._credit > 0 and self.copy_slice():
+            pass
+
+    def resign(self) -> None:
+        """Adds the last step of this writer."""
+        self._add(steps.Resigned())
+
+    def raise_level(self, level: int) -> None:
+        """Records the cluster's feature level, before anything that needs it is written."""
+        known = self.cache.identity
+        if level > known.level:
+            self.cache.identity = Identity(known.store_id, level, known.admission)
+            self.ship(self.cache.identity)
+
+    def begin_copy(self) -> None:
+        """Begins to copy the store into the journal."""
+        self._position, self._credit = (0, b""), 0
+        self._copied = self._add(self.cache.identity, BEGINS_COPY)
+        self._copied += self._add(steps.Note(0, bytes(self.cache.notes.data)))
+
+    def copy_slice(self) -> bool:
+        """Copies the next rows. Returns whether the copy goes on."""
+        if self._position is None:
+            return False
+        family, start = self._position
+        following = family + 1, b""
+        rows: list[tuple[int, bytes, bytes]] = []
+        size = 0
+        for key, value in self._store.rows(family, start):
+            if size >= self._slice_bytes:
+                following = family, key
+                break
+            rows.append((family, key, value))
+            size += len(key) + len(value)
+        size = self._add(steps.Copy(rows))
+        self._copied += size
+        self._credit -= size
+        if following[0] < len(FAMILIES):
+            self._position = following
+            return True
+        self._add(steps.Copied(self._copied), ENDS_COPY)
+        cache = self.cache
+        # The journal keeps the former copy until the next one is whole. After a large deletion, hurry.
+        has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
+        cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
+        self._position, cache.copy_bytes = None, self._copied
+        return False
+
+    def _add(self, step: object, mark: int = ORDINARY) -> int:
+        data: bytes = encode(step)
+        self._pending.append((mark, data))
+        return len(data)
+
+    def noted(self, at: int, data: bytes) -> None:
+        """Ships a note of log time. A node notes the time several times a second, even at rest. That shows
+        standbys that its engine runs, and lets a copy go on without writes."""
+        self.cache.notes.write(at, data)
+        self.ship(steps.Note(at, data), 0 if at else self._slice_bytes)
+
+    # --- The store ----------------------------------------------------------------------------------
+
+    def write(self, batch: Batch) -> bool:
+        if not isinstance(batch, RocksBatch):
+            raise InvariantViolation("a batch of another store")
+        if not self._store.write(batch):
+            return False
+        self.ship((steps.BATCH, batch.ranges, batch.rows))
+        return True
+
+    @property
+    def log_times(self) -> LogTimes:
+        return self._log_times
+
+    @property
+    def last_round(self) -> int:
+        return self._store.last_round
+
+    def batch(self, round_number: int) -> Batch:
+        return self._store.batch(round_number)
+
+    def synced(self, round_number: int) -> None:
+        self._store.synced(round_number)
+
+    def replicas(self) -> Sequence[StoredReplica]:
+        return self._store.replicas()
+
+    def tombstones(self) -> Mapping[GroupId, ReplicaId]:
+        return self._store.tombstones()
+
+    def log(self, group: GroupId) -> LogReader:
+        return self._store.log(group)
+
+    def state(self, group: GroupId, epoch: int) -> StateView:
+        return self._store.state(group, epoch)
+
+    def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
+        return self._store.state_snapshot(group, epoch)
+
+
+class _ShippedNotes:
+    """See :class:`quorate.shards.storage.store.log_times.Notes`."""
+
+    __slots__ = ("_store",)
+
+    def __init__(self, store: ShippingStore) -> None:
+        self._store: Final = store
+
+    def read(self, at: int, size: int) -> bytes:
+        return self._store.cache.notes.read(at, size)
+
+    def write(self, at: int, data: bytes) -> None:
+        self._store.noted(at, data)

@@ -1,0 +1,97 @@
+"""The contents of the journal's records. This is a store format: see ``FORMAT`` in ``journal.py``.
+
+A *step* is one change of the store. The steps of one sync make a *message*: a MessagePack array, followed by
+its CRC-32C. A message is cut into the bodies of one or more records, so that even a large one shows standbys
+that its writer lives. Each body begins with a byte that says whether the message goes on. A message counts
+only once it is whole. A record with an empty body belongs to no message.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec import msgpack
+
+from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.database.journal import Incompatible
+
+NODE_NAME: Final = "database"
+"""The name of the node that the processes run in turn."""
+BODY_BYTES: Final = 1 << 20
+RECORD_BYTES: Final = 160
+"""What a record takes in the database besides its body."""
+LAST: Final = b"\0"
+MORE: Final = b"\1"
+BATCH: Final = 0
+"""The tag of :class:`Batch`. The engine's thread encodes it as a tuple, which is faster."""
+
+
+class Batch(msgspec.Struct, tag=BATCH, array_like=True):
+    """A batch of the engine, as in :class:`~quorate.shards.storage.store.batch.RocksBatch`."""
+
+    ranges: list[tuple[int, bytes, bytes]]
+    rows: list[tuple[int, bytes, bytes | dict[bytes, bytes | None] | None]]
+
+
+class Note(msgspec.Struct, tag=1, array_like=True):
+    """Bytes of the notes of log time. Without them, times to live would begin anew at each takeover."""
+
+    at: int
+    data: bytes
+
+
+class Identity(msgspec.Struct, tag=2, array_like=True, frozen=True):
+    """What the small files of a data directory have. Each copy begins with it."""
+
+    store_id: bytes
+    level: int
+    admission: bytes | None = None
+    """None unless the cluster was restored from a backup."""
+
+
+class Copy(msgspec.Struct, tag=3, array_like=True):
+    """Rows as they are between two batches: family, key and value. Only a new cache needs them."""
+
+    rows: list[tuple[int, bytes, bytes]]
+
+
+class Copied(msgspec.Struct, tag=4, array_like=True):
+    """Ends a copy of ``size`` bytes. A cache that has replayed all steps since its beginning is whole."""
+
+    size: int
+
+
+class Resigned(msgspec.Struct, tag=5, array_like=True):
+    """The writer has stopped, so a standby need not wait."""
+
+
+Step = Batch | Note | Identity | Copy | Copied | Resigned
+encode: Final = msgpack.Encoder().encode
+_DECODER: Final = msgpack.Decoder(list[Step])
+
+
+def bodies_of(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[bytes]:
+    """The bodies of the records of a message with these encoded steps."""
+    message = b"".join([b"\xdd", len(steps).to_bytes(4, "big"), *steps])
+    message += crc32c(message).to_bytes(4, "big")
+    return [
+        (MORE if at + body_bytes < len(message) else LAST) + message[at : at + body_bytes]
+        for at in range(0, len(message), body_bytes)
+    ]
+
+
+def steps_of(bodies: Sequence[bytes], seq: int) -> list[Step]:
+    """The steps of the message that ends in record ``seq``. Raises :class:`Incompatible`."""
+    whole = b"".join([body[1:] for body in bodies])
+    message = whole[:-4]
+    if crc32c(message).to_bytes(4, "big") != whole[-4:]:
+        raise Incompatible(f"record {seq} of the journal fails its checksum: restore a backup")
+    try:
+        return _DECODER.decode(message)
+    except msgspec.DecodeError as error:
+        raise Incompatible(
+            f"this release cannot read record {seq} of the journal ({error}): use the release of Quorate "
+            "that wrote it, or a later one"
+        ) from error

@@ -1,0 +1,128 @@
+"""Appends records to the journal, and repairs it after an error whose outcome is unknown."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.shards.storage.database.journal import Journal, JournalError, Look, Record
+from quorate.shards.storage.database.shipping import Message
+from quorate.shards.storage.database.steps import BODY_BYTES, RECORD_BYTES, bodies_of
+
+KEPT_BYTES: Final = 64 << 20
+"""The writer keeps this much of its acknowledged records, for a database that loses them in a failover."""
+
+
+class Deposed(Exception):
+    """The writer cannot go on. The message says why."""
+
+
+class Writer:
+    """The one process that appends, from its takeover on."""
+
+    def __init__(
+        self, journal: Journal, former: bytes, takeover: Record, timeline: int, kept_bytes: int = KEPT_BYTES,
+        body_bytes: int = BODY_BYTES,
+    ) -> None:
+        """``takeover``: its first record, which is committed behind one by ``former``, on ``timeline``."""
+        self._journal: Final = journal
+        self._kept_max: Final = kept_bytes
+        self._body_bytes: Final = body_bytes
+        self.timeline = timeline
+        """The database's timeline, as the writer has last checked it."""
+        self.acknowledged = takeover
+        """The last record whose commit the database has confirmed."""
+        self._last = takeover
+        """The last record that was added."""
+        self._began = 0
+        """The record with which the last copy began."""
+        self._before = takeover.seq - 1, former
+        """The record before those that are kept."""
+        self._kept: Final = deque([takeover])
+        self._kept_bytes = RECORD_BYTES
+        self._unsent: Final[deque[Record]] = deque()
+        """Records that are not acknowledged. The first may have been sent."""
+
+    @property
+    def has_unsent(self) -> bool:
+        """Whether :meth:`flush` has something to do."""
+        return bool(self._unsent)
+
+    def add(self, messages: Iterable[Message]) -> None:
+        """Turns messages into records."""
+        for message in messages:
+            bodies = bodies_of(message.steps, self._body_bytes)
+            if message.begins_copy:
+                self._began = self._last.seq + 1
+            for at, body in enumerate(bodies):
+                is_whole = message.ends_copy and at == len(bodies) - 1
+                self._add(body, self._began if is_whole else self._last.base, message.begins_copy and not at)
+
+    def add_empty(self) -> None:
+        """Adds a record that only shows that this writer lives."""
+        self._add(b"", self._last.base, False)
+
+    def finish(self, cluster: bytes) -> None:
+        """Makes the record that was added last the end of a restore or a recovery."""
+        self._last = self._unsent[-1] = self._last._replace(cluster=cluster, timeline=self.timeline)
+
+    def _add(self, body: bytes, base: int, turns: bool) -> None:
+        last = self._last
+        self._last = Record(last.seq + 1, last.writer, last.cluster, base, last.timeline, body, turns)
+        self._unsent.append(self._last)
+
+    async def flush(self) -> None:
+        """Commits the added records. After a :class:`JournalError`, call :meth:`repair` and then
+        :meth:`confirm` instead."""
+        while self._unsent:
+            await self.send()
+
+    async def send(self) -> None:
+        """The same for the next record."""
+        await self._journal.append(self._unsent[0], self._last.writer, self.timeline)
+        self._acknowledge()
+
+    def _acknowledge(self) -> None:
+        record = self.acknowledged = self._unsent.popleft()
+        self._kept.append(record)
+        self._kept_bytes += len(record.body) + RECORD_BYTES
+        while self._kept_bytes > self._kept_max:
+            dropped = self._kept.popleft()
+            self._kept_bytes -= len(dropped.body) + RECORD_BYTES
+            self._before = dropped.seq, dropped.writer
+
+    async def repair(self, look: Look) -> int:
+        """Sends the records that the journal lacks, and returns how many of them were acknowledged before.
+        They keep their timeline, so no standby takes over while some are missing.
+
+        Raises :class:`Deposed` and :class:`JournalError`.
+        """
+        head, me = look.head, self._last.writer
+        if look.is_copy or head.cluster != self._last.cluster:
+            raise Deposed("the database was restored or recovered")
+        if look.timeline < self.timeline:
+            raise JournalError(
+                f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
+                "be a former primary; if it was restored or upgraded, run `quorate recover --database`"
+            )
+        if head.seq < self._before[0]:
+            raise Deposed("the database has lost more records than this process has kept")
+        if head.writer != (self._before[1] if head.seq == self._before[0] else me):
+            raise Deposed("another process has taken over")
+        former = head.writer
+        for record in (*self._kept, *self._unsent):
+            if record.seq > head.seq:
+                await self._journal.append(record, former, look.timeline)
+                former = me
+        return max(0, self.acknowledged.seq - head.seq)
+
+    async def confirm(self, timeline: int) -> None:
+        """After :meth:`repair`: commits a new record, which proves that all before it are durable, and says
+        that the journal is whole on ``timeline``. Raises :class:`JournalError`."""
+        self.timeline = timeline
+        self._last = self._last._replace(timeline=timeline)
+        self.add_empty()
+        await self._journal.append(self._last, self._last.writer, timeline)
+        while self._unsent:
+            self._acknowledge()

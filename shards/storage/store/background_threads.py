@@ -1,0 +1,153 @@
+"""RocksDB's background threads, which flush and compact the tables of all databases in the process.
+
+In a process of its own, a node runs compactions with a lower priority than calls.
+
+A forked child process has none of these threads, but RocksDB believes that they still run there, and would
+wait for them forever. So they end before a fork, and start again in the parent; this takes about a
+millisecond. While a store is open they must go on, and a child that is forked then cannot open a store.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Protocol
+
+from quorate.shards.replica.interfaces.store import StoreFailed
+
+_TASKS: Final = Path("/proc/self/task")
+_THREAD_NAMES: Final = "rocksdb:"
+_CAN_SEE_THREADS: Final = platform.libc_ver()[0] == "glibc" and _TASKS.exists()
+"""Whether RocksDB's threads can be found by name. If not, a child can never open a store after its parent
+did."""
+NICE: Final = 10
+"""Added to the nice value of compactions in a node's own process. They still get a tenth of a busy processor.
+With 19, the only value that RocksDB itself offers, they can stand still for minutes, until RocksDB refuses
+all writes."""
+_END_S: Final = 1.0
+"""How long a fork waits for the threads. Only a database of the user's own program can keep them so long."""
+
+
+class Environment(Protocol):
+    """What :class:`BackgroundThreads` uses of :class:`rocksdict.Env`: the sizes of RocksDB's thread pools."""
+
+    def set_low_priority_background_threads(self, n: int, /) -> None:
+        """Threads for compactions."""
+
+    def set_high_priority_background_threads(self, n: int, /) -> None:
+        """Threads for flushes."""
+
+    def set_bottom_priority_background_threads(self, n: int, /) -> None:
+        """Threads for compactions of the last level, if a database wants separate ones."""
+
+
+class BackgroundThreads:
+    """RocksDB's background threads, which all databases of the process share. There is one such object."""
+
+    def __init__(self, environment: Callable[[], Environment]) -> None:
+        self._environment: Final = environment
+        self._lock: Final = threading.RLock()
+        """Held during a fork, so that no store opens between the end of the threads and the fork."""
+        self._open_stores: Final[set[Path]] = set()
+        self._were_used = False
+        self._nice = 0
+        """Added to the process's nice value for compactions."""
+        self._ended: Counter[str] = Counter()
+        """How many threads of each pool ended for the fork."""
+        self._is_safe = True
+        """Whether a child that is forked now can open a store."""
+        self._are_lost = False
+        os.register_at_fork(
+            before=self._before, after_in_parent=self._in_parent, after_in_child=self._in_child
+        )
+
+    def opening(self, database: Path) -> None:
+        """A store is about to open. Raises :class:`StoreFailed` in a child that has lost the threads."""
+        with self._lock:
+            if self._are_lost:
+                raise StoreFailed(
+                    "this process was forked from one that had opened a store, and lacks the threads that a "
+                    'store needs; start it with the "spawn" method of multiprocessing, or fork it before its '
+                    "parent opens a store"
+                )
+            self._were_used = True
+            self._open_stores.add(database)
+
+    def lower_priority(self, compactions: int) -> None:
+        """Starts threads with a lower priority, for this many compactions at a time. Call it before a store
+        opens."""
+        with self._lock:
+            self._nice = NICE
+            self._resize({"low": compactions})
+
+    def closed(self, database: Path) -> None:
+        """The store is closed, or did not open."""
+        self._open_stores.discard(database)
+
+    def _before(self) -> None:
+        self._lock.acquire()
+        self._is_safe = not self._were_used
+        if self._were_used and not self._open_stores:
+            self._ended = _running()
+            self._is_safe = _CAN_SEE_THREADS and self._end()
+
+    def _end(self) -> bool:
+        """Ends the threads; returns whether they ended in time. RocksDB has no call that waits for the
+        threads of its pools, so this looks at the process's list of threads until they are gone."""
+        self._resize(dict.fromkeys(self._ended, 0))
+        deadline = time.monotonic() + _END_S
+        while _running():
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.0002)
+        return True
+
+    def _resize(self, sizes: dict[str, int]) -> None:
+        environment = self._environment()
+        pools = {
+            "low": environment.set_low_priority_background_threads,
+            "high": environment.set_high_priority_background_threads,
+            "bottom": environment.set_bottom_priority_background_threads,
+        }
+        for pool, size in sizes.items():
+            if pool == "low" and size and self._nice and sys.platform == "linux":
+                # A thread inherits its priority from the thread that starts it.
+                starter = threading.Thread(target=self._start_niced, args=(pools[pool], size))
+                starter.start()
+                starter.join()
+            else:
+                pools[pool](size)
+
+    def _start_niced(self, start: Callable[[int], None], size: int) -> None:
+        os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, 0) + self._nice)
+        start(size)
+
+    def _in_parent(self) -> None:
+        self._resize(self._ended)
+        self._ended = Counter()
+        self._lock.release()
+
+    def _in_child(self) -> None:
+        self._are_lost = self._are_lost or not self._is_safe
+        self._were_used = False
+        self._open_stores.clear()
+        self._ended = Counter()
+        self._lock.release()
+
+
+def _running() -> Counter[str]:
+    """How many threads each of RocksDB's pools has."""
+    found: Counter[str] = Counter()
+    for task in _TASKS.iterdir() if _CAN_SEE_THREADS else ():
+        with suppress(FileNotFoundError, ProcessLookupError):  # The thread has just ended.
+            name = (task / "comm").read_text().strip()
+            if name.startswith(_THREAD_NAMES):
+                found[name.removeprefix(_THREAD_NAMES)] += 1
+    return found

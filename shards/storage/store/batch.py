@@ -1,0 +1,175 @@
+"""A batch: the writes of one round. They are kept as rows, since RocksDB may refuse the first attempt."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.types import Entry, HardState, Index, Membership, Term
+from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredReplica
+from quorate.shards.replica.messages.log_record import encode_record
+from quorate.shards.storage.store.layout import (
+    LOG_KEY,
+    STATE_PREFIX,
+    applied_key,
+    base_key,
+    encode_applied,
+    encode_base,
+    encode_replica,
+    encode_staged,
+    encode_tombstone,
+    hard_state_key,
+    hard_state_row,
+    replica_key,
+    staged_key,
+    state_end,
+    state_prefix,
+    tombstone_key,
+)
+
+LOG: Final = 0
+META: Final = 1
+STATE: Final = 2
+STATE_RANGE: Final = 3
+FAMILIES: Final = ("log", "meta", "state")
+"""Names of the column families, in the order of the numbers above."""
+
+
+class Append:
+    """Entries that a batch appends to a group's log."""
+
+    __slots__ = ("first", "group", "last", "last_stored")
+
+    def __init__(self, group: GroupId, first: Index, last: Entry, last_stored: Index) -> None:
+        self.group: Final = group
+        self.first: Final = first
+        self.last: Final = last
+        self.last_stored: Final = last_stored
+
+
+class Cut(NamedTuple):
+    """Removes a log's entries up to ``last``; unless ``keep``, the later ones too."""
+
+    group: GroupId
+    last: Index
+    last_term: Term
+    keep: bool
+
+
+class RocksBatch:
+    """See :class:`quorate.shards.replica.interfaces.store.Batch`. The ranges are deleted first, then the rows
+    are written in the order in which they were added."""
+
+    __slots__ = ("_prefix", "_prefix_of", "appends", "cuts", "destroyed", "ranges", "round_number", "rows")
+
+    def __init__(self, round_number: int) -> None:
+        self.round_number: Final = round_number
+        self.rows: list[tuple[int, bytes, bytes | Mapping[bytes, bytes | None] | None]] = []
+        """A row is (column family, key, value), with None as the value to delete it. There are two short
+        forms: (``STATE_RANGE``, first key, end) deletes a range of the state, without its end, and
+        (``STATE``, prefix, mapping) writes many rows whose keys share a prefix."""
+        self.ranges: list[tuple[int, bytes, bytes]] = []
+        """Ranges to delete: column family, first key, end (which stays)."""
+        self.appends: list[Append] = []
+        self.cuts: list[Cut] = []
+        self.destroyed: list[GroupId] = []
+        self._prefix_of: tuple[GroupId, int] | None = None
+        self._prefix = b""
+        """Key prefix of the last group written. Rows of a group follow one another."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is nothing to write."""
+        return not (self.rows or self.ranges)
+
+    def append(self, group: GroupId, entries: Sequence[Entry], last_stored: Index) -> None:
+        """Stores entries, in place of all stored ones from ``entries[0].index`` to ``last_stored``."""
+        if not entries:
+            return
+        rows = self.rows
+        index = first = entries[0].index
+        for entry in entries:
+            if entry.index != index:
+                raise InvariantViolation(f"entries of a batch are not contiguous: {list(entries)}")
+            rows.append((LOG, LOG_KEY.pack(group, index), encode_record(entry)))
+            index = Index(index + 1)
+        # The new entries overwrite the old ones up to their own end. The rest must not come back.
+        for stale in range(index, last_stored + 1):
+            rows.append((LOG, LOG_KEY.pack(group, stale), None))
+        self.appends.append(Append(group, first, entries[-1], last_stored))
+
+    def hard_state(self, group: GroupId, state: HardState) -> None:
+        """Stores a group's term, vote and commit."""
+        key, row = hard_state_row(group, state)
+        self.rows.append((META, key, row))
+
+    def put_state(self, group: GroupId, epoch: int, key: bytes, value: bytes) -> None:
+        """Sets a row of a group's state."""
+        self.rows.append((STATE, self._state_prefix(group, epoch) + key, value))
+
+    def delete_state(self, group: GroupId, epoch: int, key: bytes) -> None:
+        """Removes a row of a group's state."""
+        self.rows.append((STATE, self._state_prefix(group, epoch) + key, None))
+
+    def _state_prefix(self, group: GroupId, epoch: int) -> bytes:
+        if self._prefix_of != (group, epoch):
+            self._prefix_of = (group, epoch)
+            self._prefix = state_prefix(group, epoch)
+        return self._prefix
+
+    def write_state(
+        self, group: GroupId, epoch: int, prefix: bytes, rows: Mapping[bytes, bytes | None]
+    ) -> None:
+        """Sets rows of a group's state, or removes those whose value is None. All keys of ``rows`` follow
+        ``prefix``. The caller does not change ``rows`` any more."""
+        self.rows.append((STATE, self._state_prefix(group, epoch) + prefix, rows))
+
+    def drop_rows(self, group: GroupId, epoch: int, first: bytes, last: bytes) -> None:
+        """Removes rows of a group's state from ``first`` to ``last``, both included. Rows that are set later
+        in the batch stay."""
+        prefix = self._state_prefix(group, epoch)
+        self.rows.append((STATE_RANGE, prefix + first, prefix + last + b"\0"))
+
+    def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
+        """Stores the applied index, with the membership at that index."""
+        self.rows.append((META, applied_key(group), encode_applied(group, index, membership)))
+
+    def create(self, replica: StoredReplica) -> None:
+        """Stores a new replica."""
+        group = replica.identity.group
+        row = encode_replica(group, replica.identity.replica, replica.epoch)
+        self.rows.append((META, replica_key(group), row))
+        self.hard_state(group, replica.hard_state)
+        self.applied(group, replica.applied, replica.membership)
+
+    def cut_log(self, group: GroupId, index: Index, term: Term, *, keep: bool = True) -> None:
+        """Removes the log's entries up to ``index``; unless ``keep``, the later ones too."""
+        end = LOG_KEY.pack(group, index + 1) if keep else LOG_KEY.pack(group + 1, 0)
+        self.ranges.append((LOG, LOG_KEY.pack(group, 0), end))
+        self.rows.append((META, base_key(group), encode_base(group, index, term)))
+        self.cuts.append(Cut(group, index, term, keep))
+
+    def use_epoch(self, group: GroupId, epoch: int) -> None:
+        """Records that the epoch's number is used, and deletes any rows that it has."""
+        self.rows.append((META, staged_key(group), encode_staged(group, epoch)))
+        self.drop_state(group, epoch)
+
+    def drop_state(self, group: GroupId, epoch: int) -> None:
+        """Deletes all rows of a group's epoch."""
+        self.ranges.append((STATE, state_prefix(group, epoch), state_end(group, epoch)))
+
+    def destroy(self, replica: ReplicaIdentity) -> None:
+        """Deletes the rows of a replica in all families and epochs, and leaves a tombstone."""
+        group = replica.group
+        self.ranges.append((LOG, LOG_KEY.pack(group, 0), LOG_KEY.pack(group + 1, 0)))
+        self.ranges.append((STATE, state_prefix(group, 0), STATE_PREFIX.pack(group + 1, 0)))
+        for key_of in (replica_key, hard_state_key, applied_key, base_key, staged_key):
+            self.rows.append((META, key_of(group), None))
+        self.rows.append((META, tombstone_key(group), encode_tombstone(group, replica.replica)))
+        self.destroyed.append(group)
+
+    def switch(self, replica: StoredReplica) -> None:
+        """Replaces a stored replica, so that another epoch of its state becomes the valid one."""
+        self.create(replica)

@@ -1,0 +1,55 @@
+"""Cursors, which read the database as of the moment of their creation.
+
+The store keeps weak references to them, so that it can release them when it closes. This module is not
+compiled: compiled objects do not support weak references.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NoReturn, Protocol, cast
+
+from quorate.shards.replica.interfaces.store import StoreFailed
+
+
+class DatabaseIterator(Protocol):
+    """An iterator of RocksDB."""
+
+    def valid(self) -> bool: ...
+    def status(self) -> None: ...
+    def seek(self, key: bytes) -> None: ...
+    def seek_for_prev(self, key: bytes) -> None: ...
+    def next(self) -> None: ...
+    def prev(self) -> None: ...
+    def key(self) -> bytes | None: ...
+    def value(self) -> bytes: ...
+
+
+class _Released:
+    """Takes the place of an iterator. A property would cost a scan a call into Python for each row."""
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise StoreFailed("the store is closed")
+
+
+class Cursor:
+    """An iterator that works until it is released."""
+
+    __slots__ = ("__weakref__", "_options", "failure", "iterator", "user")
+
+    def __init__(
+        self, iterator: DatabaseIterator, options: object, failure: Callable[[Exception], Exception]
+    ) -> None:
+        self.iterator = iterator
+        """Do not keep it: it keeps the database open. Raises ``StoreFailed`` after the release."""
+        # RocksDB's iterator points into the options, for its upper bound, without keeping them alive. If they
+        # were freed, it would read whatever memory takes their place.
+        self._options = options
+        self.failure: Final = failure
+        """Turns an error of the iterator into the one to raise."""
+        self.user: object = None
+        """The scan that moved the iterator last."""
+
+    def release(self) -> None:
+        """Drops the iterator."""
+        self.iterator = cast(DatabaseIterator, _Released())

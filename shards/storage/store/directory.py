@@ -1,0 +1,483 @@
+"""A node's data directory. It belongs to one node for good, and one process at a time can use it.
+
+==============  ============================================================================
+``lock``        locked by the process that uses the directory; contains its pid
+``store``       the store's id, the name of its node and the cluster's feature level
+``founding``    the ids of the stores that founded the cluster, written once; after a recovery, its id too
+``admission``   instead of ``founding``: what the node learned when it joined its cluster
+``removed``     why the cluster has removed this node, which never returns
+``unfinished``  while ``quorate recover`` or ``snapshot restore`` makes the node the whole cluster
+``recovering``  during a recovery: the round that the database must have reached afterwards
+``damaged``     why this store must never vote again
+``times``       how far log time has come, see ``shards/storage/store/log_times.py``
+``rocks/``      the database
+``+2/``, …      with ``serve --processes``: the directories of the computer's further nodes
+``set-aside*``  stores that ``quorate recover`` could not use, see ``shards/storage/store/set_aside.py``
+==============  ============================================================================
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import secrets
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.system.hosts import NAME_TAKEN
+from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.small_file import (
+    NEW_SUFFIX,
+    SmallFileDamaged,
+    read_small_file,
+    sync_directory,
+    write_small_file,
+)
+
+FORMAT_VERSION: Final = 4
+"""Version of everything in the directory. The feature level tells releases apart from this version on, so a
+change that another release would misread needs a new level."""
+FORMER_VERSION: Final = 3
+"""The version while the cluster has the lowest level. The release before levels existed reads it, too."""
+STORE_ID_BYTES: Final = 16
+CACHE_MARK: Final = "cache"
+"""The file that marks the directory of a cache, see ``shards/storage/database/cache.py``."""
+ASIDE: Final = "set-aside"
+"""How the names of stores begin that were set aside."""
+
+
+class DirectoryRefused(Exception):
+    """The directory cannot be used for this node. The message is one line for the user."""
+
+
+class InUse(DirectoryRefused):
+    """The directory is already open."""
+
+
+class OfAnotherNode(DirectoryRefused):
+    """The directory belongs to another node, named ``node``."""
+
+    def __init__(self, text: str, node: str) -> None:
+        super().__init__(text)
+        self.node: Final = node
+
+
+class NoStoreFile(DirectoryRefused):
+    """The directory's file ``store`` is missing or damaged, or names no node."""
+
+
+class RemovedFromCluster(DirectoryRefused):
+    """The cluster has removed the node of this directory."""
+
+
+class StoreDirectory:
+    """An open, locked data directory."""
+
+    __slots__ = ("_admission", "_founding", "_has_database", "_lock", "level", "name", "path", "store_id")
+
+    def __init__(self, path: Path, name: str, store_id: bytes, lock: DirectoryLock) -> None:
+        self.path: Final = path
+        self.name: Final = name
+        """The name of the node that the directory belongs to."""
+        self.store_id: Final = store_id
+        """128 random bits, chosen at the first start."""
+        self.level = LEVEL_MIN
+        """The cluster's feature level, as far as recorded."""
+        self._lock: Final = lock
+        self._has_database = False
+        self._founding: dict[str, bytes] | None = None
+        self._admission: bytes | None = None
+
+    @classmethod
+    def open(cls, path: Path, name: str, *, recovers: bool = False) -> StoreDirectory:
+        """Opens the directory for the node ``name``, and creates it (mode 0700) if there is none. The store's
+        id is durable when this returns. Blocks for syncs.
+
+        Raises :class:`DirectoryRefused` if the directory is in use, belongs to another node, has another
+        format or contains other files. Raises :class:`StoreDamaged` if it is marked as damaged, or its own
+        files are damaged. ``recovers``: ``quorate recover`` opens it, perhaps after an interruption.
+        """
+        lock = lock_directory(path)
+        try:
+            if cls.is_being_restored(path):
+                raise DirectoryRefused(
+                    f"restoring a backup into {path} was interrupted: run `quorate snapshot restore` again"
+                )
+            if not recovers and (path / "unfinished").exists():
+                raise DirectoryRefused(f"the recovery of {path} was interrupted: run `quorate recover` again")
+            return cls._open_locked(path, name, lock, recovers)
+        except OSError as error:
+            lock.release()
+            raise _unusable(path, error) from error
+        except BaseException:
+            lock.release()
+            raise
+
+    @classmethod
+    def _open_locked(cls, path: Path, name: str, lock: DirectoryLock, recovers: bool) -> StoreDirectory:
+        _check_marker(path)
+        try:
+            fields = read_small_file(path / "store")
+            founding = read_small_file(path / "founding")
+            admission = read_small_file(path / "admission")
+            removed = read_small_file(path / "removed")
+        except (SmallFileDamaged, ValueError) as error:
+            raise _damaged(path, str(error)) from error
+        if fields is None:
+            if not (recovers and (path / "unfinished").exists()):  # It has set the previous store aside.
+                _check_unused(path)
+            _sync_path(path)
+            fields = {"format": FORMER_VERSION, "id": secrets.token_hex(STORE_ID_BYTES), "node": name,
+                      "database": False}
+            write_small_file(path / "store", fields)
+        if fields["format"] not in (FORMER_VERSION, FORMAT_VERSION):
+            raise DirectoryRefused(
+                f"{path} has format {fields['format']}, but this release reads formats {FORMER_VERSION} and "
+                f"{FORMAT_VERSION}: use the release of Quorate that wrote it"
+            )
+        level = fields.get("level", LEVEL_MIN)
+        if not LEVEL_MIN <= level <= LEVEL:
+            raise DirectoryRefused(
+                f"{path} belongs to a cluster of level {level}, but this release knows levels {LEVEL_MIN} to "
+                f"{LEVEL}: use the release of Quorate that wrote it, or a later one"
+            )
+        if not fields["node"]:
+            fields = {**fields, "node": name}
+            write_small_file(path / "store", fields)
+        if fields["node"] != name:
+            raise OfAnotherNode(
+                f"{path} is the directory of node {fields['node']!r}, not of {name!r}: "
+                "give each node a directory of its own", fields["node"],
+            )
+        if removed is not None and not (recovers and _is_unconfirmed(removed)):
+            keep = ", and keep this one: it may have the last copy of a group" * _is_unconfirmed(removed)
+            raise RemovedFromCluster(
+                f"{removed['reason']}; to join again, start with an empty directory{keep}"
+            )
+        directory = cls(path, name, bytes.fromhex(fields["id"]), lock)
+        directory._has_database = fields["database"]
+        directory.level = level
+        if founding is not None:
+            directory._founding = {node: bytes.fromhex(store) for node, store in founding["stores"].items()}
+        if admission is not None:
+            directory._admission = bytes.fromhex(admission["admission"])
+        return directory
+
+    @property
+    def database(self) -> Path:
+        """Path of the database."""
+        return self.path / "rocks"
+
+    @property
+    def has_database(self) -> bool:
+        """Whether the database was created before. If so, a missing database means damage."""
+        return self._has_database
+
+    def database_made(self) -> None:
+        """Records, durably, that the database exists. Raises ``OSError``."""
+        write_small_file(self.path / "store", self._fields(database=True, level=self.level))
+        self._has_database = True
+
+    @property
+    def founding(self) -> dict[str, bytes] | None:
+        """The recorded founding set: store ids by node name. None if there is none yet."""
+        return None if self._founding is None else dict(self._founding)
+
+    def record_founding(self, stores: Mapping[str, bytes]) -> None:
+        """Records the founding set, durably. It can never change: recording another one is an
+        :class:`InvariantViolation`. Blocks for syncs. Raises ``OSError``."""
+        if self._founding is not None:
+            if self._founding != dict(stores):
+                raise InvariantViolation("another founding set is already recorded")
+            return
+        stores_hex = {node: store.hex() for node, store in stores.items()}
+        write_small_file(self.path / "founding", {"stores": stores_hex})
+        self._founding = dict(stores)
+
+    @property
+    def admission(self) -> bytes | None:
+        """What the node learned when it joined its cluster; None for a founding node."""
+        return self._admission
+
+    def record_admission(self, admission: bytes) -> None:
+        """Records, durably, that the node joined a cluster. Blocks for syncs. Raises ``OSError``."""
+        if admission != self._admission:
+            write_small_file(self.path / "admission", {"admission": admission.hex()})
+            self._admission = admission
+
+    @staticmethod
+    def is_being_restored(path: Path) -> bool:
+        """Whether a directory has a part of a backup, since ``quorate snapshot restore`` was interrupted."""
+        try:
+            return bool((read_small_file(path / "unfinished") or {}).get("restores"))
+        except (SmallFileDamaged, ValueError, OSError):
+            return False
+
+    def mark_unfinished(self, *, restores: bool = False) -> None:
+        """Records, durably, that ``quorate recover`` or, if it ``restores``, ``quorate snapshot restore``
+        begins to change the store. Blocks for syncs. Raises ``OSError``."""
+        write_small_file(self.path / "unfinished", {"restores": True} if restores else {})
+
+    def mark_finished(self) -> None:
+        """Records, durably, that this change is done. The node is a member of the new cluster, even if the
+        previous one had replaced it. Blocks for a sync. Raises ``OSError``."""
+        (self.path / "removed").unlink(missing_ok=True)
+        (self.path / "unfinished").unlink()
+        sync_directory(self.path)
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether such a change has begun and is not done."""
+        return (self.path / "unfinished").exists()
+
+    def unbind(self) -> None:
+        """Lets another node use the directory, since no cluster has admitted this one. Blocks for syncs.
+        Raises ``OSError``."""
+        if self._founding is None and self._admission is None:
+            fields = self._fields(database=self._has_database, level=self.level)
+            write_small_file(self.path / "store", {**fields, "node": ""})
+
+    def mark_removed(self, reason: str) -> None:
+        """Records, durably, that the cluster has removed this node, so that the directory never opens again.
+        Blocks for syncs. Raises ``OSError``."""
+        write_small_file(self.path / "removed", {"reason": reason})
+
+    def raise_level(self, level: int) -> None:
+        """Records the cluster's feature level, durably, unless it is known. From then on, releases that do
+        not know the level refuse the directory. Blocks for syncs. Raises ``OSError``."""
+        if level > self.level:
+            write_small_file(self.path / "store", self._fields(database=self._has_database, level=level))
+            self.level = level
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether the directory is marked as damaged."""
+        return (self.path / "damaged").exists()
+
+    def mark_damaged(self, reason: str) -> str:
+        """Records, durably, that this store has lost or changed acknowledged data, so that it never opens
+        again. An earlier reason stays. Returns the message for the user. Raises ``OSError``."""
+        return str(_damaged(self.path, reason))
+
+    def mark_recovering(self, round_number: int | None) -> None:
+        """Records, durably, the round that the database must have reached after this recovery, so that a
+        crash in the middle cannot hide damage. None ends the recovery. Raises ``OSError``."""
+        path = self.path / "recovering"
+        if round_number is not None:
+            write_small_file(path, {"round": round_number})
+        elif path.exists():
+            path.unlink()
+            sync_directory(self.path)
+
+    @property
+    def required_round(self) -> int:
+        """The round recorded by an interrupted recovery; 0 if there was none. Raises
+        :class:`StoreDamaged`."""
+        try:
+            fields = read_small_file(self.path / "recovering")
+        except (SmallFileDamaged, ValueError) as error:
+            raise _damaged(self.path, str(error)) from error
+        return 0 if fields is None else int(fields["round"])
+
+    def close(self) -> None:
+        """Lets another process use the directory. Does nothing the second time."""
+        self._lock.release()
+
+    def _fields(self, *, database: bool, level: int) -> dict[str, Any]:
+        fields = {"id": self.store_id.hex(), "node": self.name, "database": database}
+        if level == LEVEL_MIN:
+            return {"format": FORMER_VERSION, **fields}
+        return {"format": FORMAT_VERSION, "level": level, **fields}
+
+
+def lock_directory(path: Path) -> DirectoryLock:
+    """Locks a directory, and creates it (mode 0700) if there is none. Raises :class:`DirectoryRefused`."""
+    try:
+        _make(path)
+        return _locked(path)
+    except OSError as error:
+        raise _unusable(path, error) from error
+
+
+def is_cache(path: Path) -> bool:
+    """Whether a directory is the cache of a process with ``--database``."""
+    return os.path.isfile(path / CACHE_MARK) and not os.path.exists(path / "store")
+
+
+def _check_no_cache(path: Path) -> None:
+    if is_cache(path):
+        raise DirectoryRefused(
+            f"{path} is only the cache of a cluster whose data is in a database: use --database, or another "
+            "directory"
+        )
+
+
+def may_be_last_copy(path: Path) -> bool:
+    """Whether the cluster has given up this directory's node without confirming that other nodes have all its
+    groups. Only an operator may delete such a store."""
+    try:
+        removed = read_small_file(path / "removed")
+    except (SmallFileDamaged, ValueError, OSError):
+        return True
+    return removed is not None and _is_unconfirmed(removed)
+
+
+def _is_unconfirmed(removed: Mapping[str, Any]) -> bool:
+    # A cluster forgets a node only after all its replicas have moved, but gives its name away before.
+    return str(removed["reason"]).endswith(NAME_TAKEN)
+
+
+def node_of(path: Path) -> str:
+    """The name of the node that a directory belongs to. Raises :class:`DirectoryRefused`."""
+    _check_no_cache(path)
+    try:
+        fields = read_small_file(path / "store")
+    except (SmallFileDamaged, ValueError, OSError) as error:
+        kind = DirectoryRefused if isinstance(error, OSError) else NoStoreFile
+        raise kind(f"cannot read {path / 'store'}: {error}") from error
+    if fields is None or not fields["node"]:
+        raise NoStoreFile(f"{path} is not the directory of a node")
+    return str(fields["node"])
+
+
+@contextmanager
+def reading_directory(path: Path) -> Iterator[StoreDirectory]:
+    """A stopped node's directory, locked, only to read it: damage is not marked.
+
+    Raises :class:`DirectoryRefused` and :class:`StoreDamaged` like :meth:`StoreDirectory.open`.
+    """
+    name = node_of(path)
+    try:
+        lock = _locked(path)
+    except OSError as error:
+        raise _unusable(path, error) from error
+    try:
+        _check_marker(path)
+        try:
+            fields, *_ = [read_small_file(path / file) for file in ("store", "founding", "admission")]
+        except (SmallFileDamaged, ValueError) as damage:
+            raise StoreDamaged(str(damage)) from damage
+        if fields is None or fields["format"] not in (FORMER_VERSION, FORMAT_VERSION):
+            raise DirectoryRefused(f"{path} has a format that this release does not read")
+        directory = StoreDirectory(path, name, bytes.fromhex(fields["id"]), lock)
+        directory._has_database = fields["database"]
+        yield directory
+    finally:
+        lock.release()
+
+
+def _damaged(path: Path, reason: str) -> StoreDamaged:
+    """Marks the directory as damaged, and returns the error to raise."""
+    if not (path / "damaged").exists():
+        write_small_file(path / "damaged", {"reason": reason})
+    return StoreDamaged(_refusal(path, reason))
+
+
+def _refusal(path: Path, reason: str) -> str:
+    return (
+        f"the store in {path} is damaged and cannot be used again: it may have lost acknowledged writes. "
+        f"Reason: {reason}. Keep the directory for inspection. The other nodes go on without this one: see "
+        '"Replace a node" in docs/operations.md. If they cannot, see `quorate recover --help`'
+    )
+
+
+def _unusable(path: Path, error: OSError) -> DirectoryRefused:
+    """Names the file that failed, too: a node that ran as another user may have left it."""
+    at = "" if error.filename in (None, str(path)) else f" ({error.filename})"
+    why = f"{error.strerror}{at}"
+    if path.is_symlink() and not os.path.exists(path):
+        why = f"it is a link to {path.readlink()}, which is missing; mount that disk"
+    return DirectoryRefused(f"cannot use {path} as the data directory: {why}")
+
+
+def _make(path: Path) -> None:
+    if not path.exists():
+        path.mkdir(mode=0o700, parents=True)
+    if not path.is_dir():
+        raise DirectoryRefused(f"{path} is not a directory")
+    if path.stat().st_mode & 0o077:
+        # Only the owner can change the mode, and volumes often belong to root. The files in the directory are
+        # private in any case.
+        with suppress(PermissionError):
+            path.chmod(0o700)
+
+
+def _sync_path(path: Path) -> None:
+    """Syncs all parents of a new store: they may be as new, created here or by a script."""
+    for parent in path.resolve().parents:
+        try:
+            sync_directory(parent)
+        except PermissionError:
+            if os.access(parent, os.W_OK, effective_ids=True):
+                os.sync()  # A directory that cannot be read cannot be opened for a sync of its own.
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # autofs and squashfs cannot sync, and have nothing to lose.
+                raise
+
+
+def _locked(path: Path) -> DirectoryLock:
+    try:
+        return DirectoryLock(path / "lock")
+    except AlreadyLocked as locked:
+        if locked.holder == os.getpid():
+            text = f"{path} is already open in this process: share that node, or use another directory"
+        else:
+            unseen = "a process that is not visible from here, perhaps in another container"
+            holder = unseen if locked.holder is None else f"process {locked.holder}"
+            text = f"{path} is in use by {holder}: stop it, or use another directory for this node"
+        raise InUse(text) from None
+
+
+def _check_marker(path: Path) -> None:
+    if (path / "damaged").exists():
+        try:
+            fields = read_small_file(path / "damaged")
+        except (SmallFileDamaged, ValueError):
+            fields = None
+        raise StoreDamaged(_refusal(path, fields["reason"] if fields else "the reason cannot be read"))
+
+
+def _is_for_process(path: Path) -> bool:
+    return path.name[0] == "+" and path.name[1:].isdecimal() and path.is_dir()
+
+
+def further_with_data(path: Path) -> list[Path]:
+    """The directories of further processes that have a store or a part of one, unless the cluster has
+    confirmed that it has their groups elsewhere."""
+    return [
+        one for one in sorted(filter(_is_for_process, path.glob("+*")), key=lambda one: int(one.name))
+        if any(os.path.exists(one / name) for name in ("store", "rocks", "admission"))
+        and (not os.path.exists(one / "removed") or may_be_last_copy(one))
+    ]
+
+
+def check_no_further_stores(path: Path) -> None:
+    """Raises :class:`DirectoryRefused` if a directory that is to get a new store has data of a further
+    process. The new node would not belong to the cluster of that data."""
+    for other in further_with_data(path):
+        raise DirectoryRefused(
+            f"{path} has other files ({other.name}) and no store: {other} may have the last copy of a group, "
+            "so keep it. Use another directory or, if the cluster has lost its majority, run "
+            f"`quorate recover {path}`"
+        )
+
+
+def _check_unused(path: Path) -> None:
+    """Checks that a directory without a ``store`` file has neither other programs' files nor the rest of a
+    store. Hidden files and ``lost+found``, as on a new volume, are allowed."""
+    _check_no_cache(path)
+    check_no_further_stores(path)
+    for other in sorted(path.iterdir()):
+        if other.name in ("rocks", "founding", "admission", "recovering"):
+            raise _damaged(path, f"it has {other.name} but no file named store")
+        is_prepared = _is_for_process(other) and not (other / "store").exists()
+        may_stay = other.name == "lost+found" or other.name.startswith((".", ASIDE)) or is_prepared
+        if other.name != "lock" and not may_stay and not other.name.endswith(NEW_SUFFIX):
+            raise DirectoryRefused(
+                f"{path} has other files ({other.name}) and no store: give the node a directory of its own"
+            )

@@ -1,0 +1,90 @@
+"""The lock on a data directory, which one process at a time can hold.
+
+It is a ``flock`` on a file, so it ends with the process that holds it. Forked children share it, and close
+their copy of the file at once: see :mod:`quorate.shards.storage.store.forks`.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+
+_PROCESSES: Final = Path("/proc")
+
+
+class AlreadyLocked(Exception):
+    """The directory is locked already."""
+
+    def __init__(self, holder: int | None) -> None:
+        super().__init__(holder)
+        self.holder: Final = holder
+        """Pid of the process that holds the lock; None if it is not visible, for instance in another
+        container."""
+
+
+class DirectoryLock:
+    """A lock that this process holds until :meth:`release`."""
+
+    __slots__ = ("_descriptor",)
+
+    def __init__(self, path: Path) -> None:
+        """Locks the file ``path``, and creates it if needed. Raises :class:`AlreadyLocked` and
+        ``OSError``."""
+        self._descriptor: int | None = _lock(path)
+        close_in_children(self._close)
+
+    def release(self) -> None:
+        """Lets another process lock the directory. Does nothing the second time."""
+        keep_in_children(self._close)
+        if self._descriptor is not None:
+            # Closing alone may not unlock: a program that another thread starts just now may share the file.
+            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
+            self._close()
+
+    def _close(self) -> None:
+        """In a forked child this does not unlock, since the parent has the file open too."""
+        descriptor, self._descriptor = self._descriptor, None
+        if descriptor is not None:
+            os.close(descriptor)
+
+
+def _lock(path: Path, *, again: bool = True) -> int:
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        os.ftruncate(descriptor, 0)
+        os.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
+        return descriptor
+    except BlockingIOError:
+        locked_by = os.read(descriptor, 32).strip()
+        os.close(descriptor)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    holder = _holder(path, int(locked_by) if locked_by.isdigit() else None)
+    if holder is None and again:  # The holder has just ended, or was a forked child that has closed the file.
+        return _lock(path, again=False)
+    raise AlreadyLocked(holder)
+
+
+def _holder(path: Path, locked_by: int | None) -> int | None:
+    """Pid of the process that holds the lock on ``path``: the one that locked it, else one that has the file
+    open."""
+    if not _PROCESSES.is_dir():
+        return locked_by
+    own = os.path.realpath(path)
+    pids = [int(name) for name in os.listdir(_PROCESSES) if name.isdigit()]
+    for pid in sorted(pids, key=lambda pid: pid != locked_by):
+        try:
+            if any(os.readlink(entry) == own for entry in (_PROCESSES / str(pid) / "fd").iterdir()):
+                return pid
+        except PermissionError:
+            if pid == locked_by:
+                return pid  # It belongs to another user.
+        except OSError:
+            continue  # It has just ended, or closed a file.
+    return None

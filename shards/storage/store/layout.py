@@ -1,0 +1,218 @@
+"""Keys and rows of the database. Every change needs a new ``FORMAT_VERSION`` (in ``directory.py``).
+
+There are three column families:
+
+``log``    ``group u32 | index u64``: a log record, see ``log_record.py``
+``state``  ``group u32 | epoch u32 | key``: a row of a group's state
+``meta``   a letter, followed by ``group u32`` except for ``I`` and ``W``:
+
+    ``I``  the store's id, 16 bytes ``W``  the round of the last batch, and the last round that was known to
+    be synced at that time ``R``  the replica's id, and the epoch of its state ``H``  the replica's hard state
+    ``A``  the applied index, with the membership at that index ``B``  index and term of the last entry that
+    was cut from the log; there is no row before the first cut ``E``  the last epoch that was used for a
+    received snapshot, installed or not ``D``  a tombstone: the highest id of the group's replicas that were
+    destroyed here. The only row of a group
+           without a replica. It exists only in clusters of level 2
+
+A batch begins with its ``W`` row, so every batch in the write-ahead log shows its round. Numbers are
+big-endian. A row of ``meta`` begins with the CRC-32C of its key and the rest of the row.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
+from quorate.raftgroup.types import HardState, Index, Membership, ReplicaId, Term
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.checksum import crc32c, crc32c_extend
+
+LOG_KEY: Final = struct.Struct(">IQ")
+STATE_PREFIX: Final = struct.Struct(">II")
+GROUP_MAX: Final = 0xFFFF_FFFE
+"""The highest group and epoch. Above them there is always another prefix, at which a scan can end."""
+
+KEYS_END: Final = b"\xff" * 4
+"""All keys of all families come before it."""
+STORE_KEY: Final = b"I"
+ROUND_KEY: Final = b"W"
+
+_GROUP_KEY: Final = struct.Struct(">cI")
+_CRC: Final = struct.Struct(">I")
+_ROUND: Final = struct.Struct(">QQ")
+_REPLICA: Final = struct.Struct(">QI")
+_HARD_STATE: Final = struct.Struct(">QQQ")
+_HARD_STATE_ROW: Final = struct.Struct(">cI" + "QQQ")
+_APPLIED: Final = struct.Struct(">Q")
+_BASE: Final = struct.Struct(">QQ")
+_EPOCH: Final = struct.Struct(">I")
+_TOMBSTONE: Final = struct.Struct(">Q")
+
+
+class RoundRow(NamedTuple):
+    """The first row of a batch."""
+
+    round: int
+    """The batch's number."""
+    synced: int
+    """The last round that was durable when the batch was written."""
+
+
+def replica_key(group: GroupId) -> bytes:
+    """Key of a group's replica id and epoch."""
+    return _GROUP_KEY.pack(b"R", group)
+
+
+def hard_state_key(group: GroupId) -> bytes:
+    """Key of a group's hard state."""
+    return _GROUP_KEY.pack(b"H", group)
+
+
+def applied_key(group: GroupId) -> bytes:
+    """Key of a group's applied index and membership."""
+    return _GROUP_KEY.pack(b"A", group)
+
+
+def base_key(group: GroupId) -> bytes:
+    """Key of the last entry that was cut from a group's log."""
+    return _GROUP_KEY.pack(b"B", group)
+
+
+def staged_key(group: GroupId) -> bytes:
+    """Key of the last epoch that a received snapshot of a group used."""
+    return _GROUP_KEY.pack(b"E", group)
+
+
+def tombstone_key(group: GroupId) -> bytes:
+    """Key of the last replica of a group that was destroyed."""
+    return _GROUP_KEY.pack(b"D", group)
+
+
+def group_of_key(key: bytes) -> GroupId:
+    """The group that a key of ``meta`` belongs to. Raises :class:`StoreDamaged` for a key without a group."""
+    if len(key) != _GROUP_KEY.size:
+        raise StoreDamaged(f"there is a key of {len(key)} bytes among the keys of replicas")
+    return GroupId(_GROUP_KEY.unpack(key)[1])
+
+
+def state_prefix(group: GroupId, epoch: int) -> bytes:
+    """Common prefix of the keys of a group's state in one epoch."""
+    if not (0 <= group <= GROUP_MAX and 0 <= epoch <= GROUP_MAX):
+        raise InvariantViolation(f"group {group}, epoch {epoch} is out of range")
+    return STATE_PREFIX.pack(group, epoch)
+
+
+def state_end(group: GroupId, epoch: int) -> bytes:
+    """The first key after those with the prefix :func:`state_prefix`."""
+    return struct.pack(">Q", (group << 32 | epoch) + 1)
+
+
+def sealed(key: bytes, content: bytes) -> bytes:
+    """A row of ``meta``: a checksum of key and content, and the content."""
+    return crc32c(key + content).to_bytes(4, "big") + content
+
+
+def opened(key: bytes, row: bytes) -> bytes:
+    """The content of a row of ``meta``. Raises :class:`StoreDamaged` if the checksum is wrong."""
+    content = row[4:]
+    if len(row) < 4 or _CRC.unpack_from(row)[0] != crc32c_extend(crc32c(key), content):
+        raise StoreDamaged(f"the row {key!r} fails its checksum")
+    return content
+
+
+def _unpack(form: struct.Struct, key: bytes, content: bytes) -> tuple[int, ...]:
+    if len(content) != form.size:
+        raise StoreDamaged(f"the row {key!r} has {len(content)} bytes, not {form.size}")
+    return form.unpack(content)
+
+
+def encode_round(round_number: int, synced: int) -> bytes:
+    """Encodes the first row of a batch."""
+    return sealed(ROUND_KEY, _ROUND.pack(round_number, synced))
+
+
+def decode_round(row: bytes) -> RoundRow:
+    """The inverse of :func:`encode_round`; raises :class:`StoreDamaged`."""
+    return RoundRow(*_unpack(_ROUND, ROUND_KEY, opened(ROUND_KEY, row)))
+
+
+def encode_replica(group: GroupId, replica: ReplicaId, epoch: int) -> bytes:
+    """Encodes a group's replica id and epoch."""
+    return sealed(replica_key(group), _REPLICA.pack(replica, epoch))
+
+
+def decode_replica(group: GroupId, row: bytes) -> tuple[ReplicaId, int]:
+    """The inverse of :func:`encode_replica`; raises :class:`StoreDamaged`."""
+    key = replica_key(group)
+    replica, epoch = _unpack(_REPLICA, key, opened(key, row))
+    return ReplicaId(replica), epoch
+
+
+def hard_state_row(group: GroupId, state: HardState) -> tuple[bytes, bytes]:
+    """Key and row of a group's hard state. Made in one step, since almost every write has one."""
+    term, vote, commit = state
+    covered = _HARD_STATE_ROW.pack(b"H", group, term, vote, commit)
+    size = _GROUP_KEY.size
+    return covered[:size], crc32c(covered).to_bytes(4, "big") + covered[size:]
+
+
+def decode_hard_state(group: GroupId, row: bytes) -> HardState:
+    """The inverse of :func:`hard_state_row`; raises :class:`StoreDamaged`."""
+    key = hard_state_key(group)
+    term, vote, commit = _unpack(_HARD_STATE, key, opened(key, row))
+    return HardState(Term(term), ReplicaId(vote), Index(commit))
+
+
+def encode_applied(group: GroupId, index: Index, membership: Membership) -> bytes:
+    """Encodes a group's applied index and membership."""
+    return sealed(applied_key(group), _APPLIED.pack(index) + encode_membership(membership))
+
+
+def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
+    """The inverse of :func:`encode_applied`; raises :class:`StoreDamaged`."""
+    key = applied_key(group)
+    content = opened(key, row)
+    if len(content) < _APPLIED.size:
+        raise StoreDamaged(f"the row {key!r} has only {len(content)} bytes")
+    try:
+        membership = decode_membership(content[_APPLIED.size :])
+    except BadMembership as error:
+        raise StoreDamaged(f"the row {key!r} has {error}") from error
+    return Index(_APPLIED.unpack_from(content)[0]), membership
+
+
+def encode_base(group: GroupId, index: Index, term: Term) -> bytes:
+    """Encodes the last entry that was cut from a group's log."""
+    return sealed(base_key(group), _BASE.pack(index, term))
+
+
+def decode_base(group: GroupId, row: bytes) -> tuple[Index, Term]:
+    """The inverse of :func:`encode_base`; raises :class:`StoreDamaged`."""
+    key = base_key(group)
+    index, term = _unpack(_BASE, key, opened(key, row))
+    return Index(index), Term(term)
+
+
+def encode_staged(group: GroupId, epoch: int) -> bytes:
+    """Encodes the last epoch that a received snapshot used."""
+    return sealed(staged_key(group), _EPOCH.pack(epoch))
+
+
+def decode_staged(group: GroupId, row: bytes) -> int:
+    """The inverse of :func:`encode_staged`; raises :class:`StoreDamaged`."""
+    key = staged_key(group)
+    return _unpack(_EPOCH, key, opened(key, row))[0]
+
+
+def encode_tombstone(group: GroupId, replica: ReplicaId) -> bytes:
+    """Encodes the last replica of a group that was destroyed."""
+    return sealed(tombstone_key(group), _TOMBSTONE.pack(replica))
+
+
+def decode_tombstone(group: GroupId, row: bytes) -> ReplicaId:
+    """The inverse of :func:`encode_tombstone`; raises :class:`StoreDamaged`."""
+    key = tombstone_key(group)
+    return ReplicaId(_unpack(_TOMBSTONE, key, opened(key, row))[0])

@@ -1,0 +1,122 @@
+"""Loads all replicas when the store opens, and checks that nothing is missing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.types import Index, ReplicaId, Term
+from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoreDamaged, StoredReplica
+from quorate.shards.replica.messages.log_record import decode_record
+from quorate.shards.storage.store.layout import (
+    GROUP_MAX,
+    LOG_KEY,
+    applied_key,
+    base_key,
+    decode_applied,
+    decode_base,
+    decode_hard_state,
+    decode_replica,
+    decode_staged,
+    decode_tombstone,
+    group_of_key,
+    hard_state_key,
+    staged_key,
+)
+from quorate.shards.storage.store.views import LogEnds, Reader, forward
+
+_LOG_END: Final = LOG_KEY.pack(GROUP_MAX + 1, 0)
+NO_BASE: Final = (Index(0), Term(0))
+
+
+def stored_replicas(meta: Reader) -> Iterator[StoredReplica]:
+    """All stored replicas, ordered by group. Raises :class:`StoreDamaged`."""
+    for key, row in forward(meta.cursor(b"S"), b"R", b"S", 0):
+        group = group_of_key(key)
+        replica, epoch = decode_replica(group, row)
+        hard_state = meta.get(hard_state_key(group))
+        applied = meta.get(applied_key(group))
+        if hard_state is None or applied is None:
+            raise StoreDamaged(f"group {group} has lost its hard state or its applied index")
+        index, membership = decode_applied(group, applied)
+        staged = meta.get(staged_key(group))
+        yield StoredReplica(
+            ReplicaIdentity(group, replica), membership, decode_hard_state(group, hard_state), index, epoch,
+            0 if staged is None else decode_staged(group, staged),
+        )
+
+
+def tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:
+    """By group: the highest id of its replicas that were destroyed. Raises :class:`StoreDamaged`."""
+    found: dict[GroupId, ReplicaId] = {}
+    for key, row in forward(meta.cursor(b"E"), b"D", b"E", 0):
+        group = group_of_key(key)
+        found[group] = decode_tombstone(group, row)
+    return found
+
+
+def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]) -> dict[GroupId, LogEnds]:
+    """Reads all logs, and returns first and last entry of each. Blocks, about 2 s for a million entries.
+
+    Raises :class:`StoreDamaged` unless every log belongs to a replica and has no gap, its last record and
+    those not yet applied have correct checksums, all entries that were cut had been applied, and the log
+    reaches the applied and the commit index.
+    """
+    ends: dict[GroupId, LogEnds] = {}
+    group: GroupId | None = None
+    base, last, applied = NO_BASE, Index(0), Index(0)
+    record = b""
+    for key, row in forward(log.cursor(_LOG_END), b"", _LOG_END, 0):
+        of_group, index = LOG_KEY.unpack(key)
+        if of_group != group:
+            if group is not None:
+                ends[group] = _end(replicas[group], base, last, record)
+            if of_group not in replicas:
+                raise StoreDamaged(f"there are log records of group {of_group}, which has no replica here")
+            group, base, applied = of_group, _base(meta, of_group), replicas[of_group].applied
+            last = base[0]
+        if index != last + 1:
+            raise StoreDamaged(f"the log of group {group} has a gap between entries {last} and {index}")
+        last, record = index, row
+        if index > applied:
+            _check(of_group, index, record)
+    if group is not None:
+        ends[group] = _end(replicas[group], base, last, record)
+    for of_group, replica in replicas.items():
+        if of_group not in ends:
+            base = _base(meta, of_group)
+            ends[of_group] = _end(replica, base, base[0], b"")
+    return ends
+
+
+def _base(meta: Reader, group: GroupId) -> tuple[Index, Term]:
+    row = meta.get(base_key(group))
+    return NO_BASE if row is None else decode_base(group, row)
+
+
+def _end(replica: StoredReplica, base: tuple[Index, Term], last: Index, record: bytes) -> LogEnds:
+    group = replica.identity.group
+    last_term = _check(group, last, record) if last > base[0] else base[1]
+    if replica.applied < base[0]:
+        raise StoreDamaged(
+            f"the log of group {group} was cut at entry {base[0]}, but only {replica.applied} were applied"
+        )
+    if max(replica.applied, replica.hard_state.commit) > last:
+        raise StoreDamaged(
+            f"group {group} has applied entry {replica.applied} and committed {replica.hard_state.commit}, "
+            f"but its log ends at {last}"
+        )
+    if last_term > replica.hard_state.term:
+        raise StoreDamaged(
+            f"the log of group {group} ends in term {last_term}, but the replica is in term "
+            f"{replica.hard_state.term}"
+        )
+    return LogEnds(*base, last, last_term)
+
+
+def _check(group: GroupId, index: Index, record: bytes) -> Term:
+    entry = decode_record(record)
+    if entry.index != index:
+        raise StoreDamaged(f"group {group}: the record of entry {index} has entry {entry.index}")
+    return entry.term

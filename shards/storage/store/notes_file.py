@@ -1,0 +1,45 @@
+"""A small file that is changed in place and never synced. It outlives the process, but perhaps not a power
+failure."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.replica.interfaces.store import StoreFailed
+
+_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+
+
+class NotesFile:
+    """See :class:`quorate.shards.storage.store.log_times.Notes`."""
+
+    __slots__ = ("_descriptor",)
+
+    def __init__(self, path: Path) -> None:
+        """Raises :class:`StoreFailed`."""
+        try:
+            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        except OSError as error:
+            raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
+
+    def read(self, at: int, size: int) -> bytes:
+        """Up to ``size`` bytes; fewer at the end. Raises :class:`StoreFailed`."""
+        try:
+            return os.pread(self._descriptor, size, at)
+        except OSError as error:
+            raise StoreFailed(f"cannot read the notes of log time: {error.strerror}") from error
+
+    def write(self, at: int, data: bytes) -> None:
+        """Sets bytes; does nothing while the disk is full. Raises :class:`StoreFailed`."""
+        try:
+            os.pwrite(self._descriptor, data, at)
+        except OSError as error:
+            if error.errno not in _FULL:
+                raise StoreFailed(f"cannot write the notes of log time: {error.strerror}") from error
+
+    def close(self) -> None:
+        """Closes the file."""
+        os.close(self._descriptor)

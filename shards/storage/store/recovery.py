@@ -1,0 +1,118 @@
+"""Checks and repairs a store's files before RocksDB opens them.
+
+The write-ahead log is checked first, see ``wal.py``. If acknowledged data is missing, the directory is marked
+as damaged. A torn tail, whose writes were never acknowledged, is cut off. Before the cut, the last round that
+the database must still have is recorded, so that a crash during the recovery cannot hide damage.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.small_file import sync_directory
+from quorate.shards.storage.store.wal import check_wal
+
+TORN_SUFFIX: Final = ".torn"
+"""Suffix for log files that follow a torn one. The database does not read them."""
+_BINDING_FILE: Final = "rocksdict-config.json"
+
+
+def prepare(directory: StoreDirectory) -> bool:
+    """Returns whether the directory has a database. If its database has disappeared, marks the directory and
+    raises :class:`StoreDamaged`. Raises :class:`StoreFailed` if the disk fails."""
+    try:
+        shutil.rmtree(_view(directory), ignore_errors=True)
+        if not directory.has_database:
+            is_member = directory.founding is not None or directory.admission is not None
+            if is_member and (directory.database / "CURRENT").exists():
+                raise StoreDamaged(directory.mark_damaged("its file `store` is older than its database"))
+            # A crash may have interrupted its creation, before the store was used. Start again.
+            shutil.rmtree(directory.database, ignore_errors=True)
+            directory.database.mkdir(mode=0o700)
+            return False
+        if not (directory.database / "CURRENT").exists():
+            raise StoreDamaged(directory.mark_damaged("its database is gone"))
+        # rocksdict keeps a file of its own there. It does not sync the file, and fails if a crash has cut it.
+        (directory.database / _BINDING_FILE).unlink(missing_ok=True)
+    except OSError as error:
+        raise StoreFailed(f"cannot read the store in {directory.path}: {error.strerror}") from error
+    return True
+
+
+@contextmanager
+def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
+    """A temporary directory with links to all files of the database except its write-ahead log. The tables
+    can be read there before the log is checked. Raises ``OSError``."""
+    with _temporary(directory) as view:
+        for path in directory.database.iterdir():
+            if path.suffix == ".sst" or path.name.startswith(("CURRENT", "MANIFEST", "OPTIONS", "IDENTITY")):
+                (view / path.name).symlink_to(path.absolute())
+        yield view
+
+
+@contextmanager
+def view_of_options(directory: StoreDirectory, text: str) -> Iterator[Path]:
+    """A temporary directory with an options file of RocksDB, for options that rocksdict cannot set. Raises
+    ``OSError``."""
+    with _temporary(directory) as view:
+        (view / "OPTIONS-000001").write_text(text)
+        (view / _BINDING_FILE).write_text('{"raw_mode": true, "prefix_extractors": {}}')
+        yield view
+
+
+@contextmanager
+def _temporary(directory: StoreDirectory) -> Iterator[Path]:
+    """An empty directory inside the data directory, deleted at the end of the block."""
+    view = _view(directory)
+    view.mkdir(mode=0o700)
+    try:
+        yield view
+    finally:
+        shutil.rmtree(view, ignore_errors=True)
+
+
+def repair_log(directory: StoreDirectory, oldest: int) -> int:
+    """Checks the write-ahead log files from number ``oldest`` on, and cuts off a torn tail. Returns the round
+    that the database must have reached when it opens. Blocks.
+
+    Marks the directory and raises :class:`StoreDamaged` if an acknowledged round is missing. Raises
+    :class:`StoreFailed` if the disk fails.
+    """
+    try:
+        report = check_wal(directory.database, oldest)
+        if report.is_damage:
+            reason = f"round {report.lost} was synced but is missing from the log ({report.fault})"
+            raise StoreDamaged(directory.mark_damaged(reason))
+        required = max(report.synced, directory.required_round)
+        if report.cut is not None:
+            directory.mark_recovering(required)
+            _cut(*report.cut, report.later_files)
+        for path, end in report.padded:
+            _cut(path, end, ())
+    except OSError as error:
+        raise StoreFailed(f"cannot read the store in {directory.path}: {error.strerror}") from error
+    return required
+
+
+def _view(directory: StoreDirectory) -> Path:
+    return directory.path / "view"
+
+
+def _cut(path: Path, offset: int, later_files: Sequence[Path]) -> None:
+    """Cuts the log at ``offset`` in the file ``path``, and sets later files aside."""
+    for later in reversed(later_files):
+        later.rename(later.with_name(later.name + TORN_SUFFIX))
+    descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+    try:
+        os.ftruncate(descriptor, offset)
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+    sync_directory(path.parent)

@@ -1,0 +1,609 @@
+"""The store: one RocksDB database for all groups of a node. Only this module imports rocksdict.
+
+The engine writes the batch of each round without a sync, which takes microseconds. The sync thread calls
+:meth:`RocksStore.sync`, which blocks until everything written is durable. rocksdict raises plain
+``Exception``s; this module turns them into a refused write, ``StoreFailed`` or ``StoreDamaged``.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import resource
+import time
+import weakref
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from rocksdict import (
+    AccessType,
+    BlockBasedIndexType,
+    BlockBasedOptions,
+    Cache,
+    ColumnFamily,
+    DBCompressionType,
+    DBRecoveryMode,
+    Env,
+    Options,
+    Rdict,
+    ReadOptions,
+    WriteBatch,
+    WriteOptions,
+)
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.types import Index, ReplicaId, Term
+from quorate.shards.replica.interfaces.store import Batch, StateView, StoreDamaged, StoredReplica, StoreFailed
+from quorate.shards.storage.store.background_threads import BackgroundThreads
+from quorate.shards.storage.store.batch import FAMILIES, LOG, META, STATE, STATE_RANGE, RocksBatch
+from quorate.shards.storage.store.cursors import Cursor
+from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.layout import (
+    KEYS_END,
+    ROUND_KEY,
+    STORE_KEY,
+    decode_round,
+    encode_round,
+    opened,
+    sealed,
+    state_end,
+)
+from quorate.shards.storage.store.loading import check_logs, stored_replicas, tombstones
+from quorate.shards.storage.store.log_times import LogTimes
+from quorate.shards.storage.store.notes_file import NotesFile
+from quorate.shards.storage.store.pacing import WritePacer
+from quorate.shards.storage.store.recovery import prepare, repair_log, view_of_options, view_without_log
+from quorate.shards.storage.store.space import DiskSpace
+from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
+
+_MIB: Final = 1 << 20
+OPEN_TABLES_MAX: Final = 512
+"""Files of tables to keep open, if the limit on open files allows."""
+_OPTIONS: Final = """\
+[Version]
+rocksdb_version=9.0.0
+options_file_version=1.1
+[DBOptions]
+manual_wal_flush=true
+[CFOptions "default"]
+"""
+"""Options that rocksdict has no setter for. With ``manual_wal_flush`` writes stay in memory until the next
+sync, and the sync thread hands them to the system. This saves the engine a system call for each round. A
+killed process loses its unsynced writes, as after a power failure; those were not acknowledged."""
+
+_OLDEST_LOG: Final = "min-log-number-to-keep"
+_THREADS: Final = BackgroundThreads(Env)
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSettings:
+    """Sizes and limits of the store, in bytes."""
+
+    cache_bytes: int = 16 * _MIB
+    """Cache for blocks of tables, indexes and filters included."""
+    write_buffer_bytes: int = 16 * _MIB
+    """Size of a write buffer. The log and the state have up to three each while the disk is behind."""
+    wal_bytes_max: int = 64 * _MIB
+    """Total size of the write-ahead log. Above it, RocksDB writes the oldest buffers to tables. A smaller log
+    opens faster."""
+    background_jobs: int = 2
+    """Flushes and compactions at a time."""
+    owns_process: bool = False
+    """Whether this is the process's only RocksDB database. If so, the compaction threads, which all databases
+    share, get a lower priority."""
+    is_cache: bool = False
+    """Whether the database is never opened again, and so needs no write-ahead log."""
+
+
+class RocksStore:
+    """See :class:`quorate.shards.replica.interfaces.store.Store`. All methods except :meth:`sync` must be
+    called on one thread."""
+
+    def __init__(self, directory: StoreDirectory, database: Rdict, space: DiskSpace) -> None:
+        self._directory: Final = directory
+        self.space: Final = space
+        self._notes: Final = NotesFile(directory.path / "times")
+        self.log_times: Final = LogTimes(self._notes, directory.store_id)
+        self._database: Final = database
+        self._families: Final = [database.get_column_family(name) for name in FAMILIES]
+        self._handles: list[ColumnFamily] = [database.get_column_family_handle(name) for name in FAMILIES]
+        self._log_reader: Final = _Live(self, self._families[LOG])
+        self._meta_reader: Final = _Live(self, self._families[META])
+        self._state_reader: Final = _Live(self, self._families[STATE])
+        self._cursors: weakref.WeakSet[Cursor] = weakref.WeakSet()
+        self._logs: dict[GroupId, GroupLog] = {}
+        self._refused: RocksBatch | None = None
+        self._pacer: Final = WritePacer(time.monotonic, self.write_limit)
+        self._last_round = 0
+        self._synced = 0
+        self._is_closed = False
+        self._unsynced: Final = WriteOptions()
+        self._unsynced.sync = False
+        self._unsynced.no_slowdown = True
+
+    @classmethod
+    def open(cls, directory: StoreDirectory, settings: StoreSettings | None = None) -> RocksStore:
+        """Opens the directory's database, and creates it the first time. Blocks, about 30 ms for each
+        megabyte of the write-ahead log and 2 s for each million log entries of the groups.
+
+        Raises :class:`StoreDamaged`, after marking the directory, or :class:`StoreFailed`.
+        """
+        settings = settings or StoreSettings()
+        _THREADS.opening(directory.database)
+        if settings.owns_process:
+            # One of the jobs is left for flushes.
+            _THREADS.lower_priority(max(1, settings.background_jobs - 1))
+        try:
+            return cls._open(directory, settings)
+        except BaseException:
+            _THREADS.closed(directory.database)
+            raise
+
+    @classmethod
+    def _open(cls, directory: StoreDirectory, settings: StoreSettings) -> RocksStore:
+        space = DiskSpace(directory.path, keeps=settings.owns_process)
+        exists = prepare(directory)
+        required = repair_log(directory, _oldest_log(directory)) if exists else 0
+        try:
+            store = cls(directory, _open(directory, settings, is_new=not exists), space)
+        except Exception as error:
+            raise _open_failure(directory, error) from error
+        try:
+            if exists:
+                store._resume(required)
+            else:
+                store._begin()
+            # The stubs of rocksdict describe this property as a method.
+            store._unsynced.__setattr__("disable_wal", settings.is_cache)
+        except StoreDamaged as damage:
+            store.close()
+            if directory.is_damaged:
+                raise
+            raise store.damaged(str(damage)) from damage
+        except BaseException:
+            store.close()
+            raise
+        return store
+
+    def _begin(self) -> None:
+        """Writes a new database's first batch, with the directory's id, durably."""
+        first = WriteBatch(raw_mode=True)
+        first.put(ROUND_KEY, encode_round(0, 0), self._handles[META])
+        first.put(STORE_KEY, sealed(STORE_KEY, self._directory.store_id), self._handles[META])
+        try:
+            self._database.write(first, self._unsynced)
+            self._database.flush_wal(True)
+            self._directory.database_made()
+        except Exception as error:
+            raise self.failure(error) from error
+
+    def _resume(self, required: int) -> None:
+        identity = self._meta_reader.get(STORE_KEY)
+        row = self._meta_reader.get(ROUND_KEY)
+        if identity is None or row is None:
+            raise StoreDamaged("its database has lost the rows with the store's id and last round")
+        if opened(STORE_KEY, identity) != self._directory.store_id:
+            raise StoreDamaged("its database belongs to another store")
+        last = decode_round(row)
+        if last.round < required:
+            raise StoreDamaged(f"its database ends at round {last.round}, but round {required} was synced")
+        self.load()
+        try:
+            self._directory.mark_recovering(None)
+        except OSError as error:
+            raise StoreFailed(str(error)) from error
+        # RocksDB has written everything from the write-ahead log to tables, and synced them.
+        self._last_round = self._synced = last.round
+
+    def load(self) -> None:
+        """Prepares the store for a new engine: checks all logs, finds their ends, and forgets a batch that
+        was refused. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
+        self._refused, self._logs = None, {
+            group: GroupLog(self._log_reader, group, self.damaged, ends)
+            for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items()
+        }
+
+    def rows(self, family: int, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """The rows of a column family from the key ``start`` on, without those that name this store and its
+        last round. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        for key, value in forward(self.cursor(self._families[family], KEYS_END), start, KEYS_END, 0):
+            if family != META or key not in (ROUND_KEY, STORE_KEY):
+                yield key, value
+
+    @property
+    def last_round(self) -> int:
+        """Number of the last batch in the store, 0 if there is none. The next batch has the next number."""
+        return self._last_round
+
+    def batch(self, round_number: int) -> Batch:
+        """An empty batch for a round."""
+        return RocksBatch(round_number)
+
+    def write(self, batch: Batch) -> bool:
+        """Writes a batch without syncing it; takes about 30 µs for the entries of 16 groups. Returns False if
+        RocksDB refuses the write because it is behind, or if the disk is full. The caller then tries the same
+        batch again, before any other.
+
+        Raises :class:`StoreFailed`, :class:`StoreDamaged`.
+        """
+        if not isinstance(batch, RocksBatch):
+            raise InvariantViolation("a batch of another store")
+        self._check(batch)
+        if not self._pacer.is_due():
+            self._refused = batch
+            return False
+        rows = WriteBatch(raw_mode=True)
+        put, handles = rows.put, self._handles
+        put(ROUND_KEY, encode_round(batch.round_number, self._synced), handles[META])
+        for family, begin, end in batch.ranges:
+            rows.delete_range(begin, end, handles[family])
+        for family, key, value in batch.rows:
+            if value is None:
+                rows.delete(key, handles[family])
+            elif isinstance(value, bytes):
+                if family != STATE_RANGE:
+                    put(key, value, handles[family])
+                else:
+                    rows.delete_range(key, value, handles[STATE])
+            else:
+                _put_all(rows, key, value, handles[STATE])
+        size = rows.size_in_bytes()
+        if not self.space.has_room(size):
+            self._refused = batch
+            return False
+        try:
+            self._database.write(rows, self._unsynced)
+        except Exception as error:
+            if _is_refusal(error):
+                self._refused = batch
+                self._pacer.refused(size)
+                return False
+            if _is_pause(error):
+                self._refused = batch
+                return False
+            raise self.failure(error) from error
+        self._refused = None
+        self._pacer.accepted(size)
+        self._last_round = batch.round_number
+        for append in batch.appends:
+            self.log(append.group).wrote(append.last)
+        for cut in batch.cuts:
+            self.log(cut.group).was_cut(cut.last, cut.last_term, keep=cut.keep)
+        for group in batch.destroyed:
+            self._logs.pop(group, None)
+        return True
+
+    def write_limit(self) -> int | None:
+        """The bytes a second that RocksDB accepts while compactions are behind; 0 if it accepts no writes,
+        None if there is no limit."""
+        if _number(self._database, "is-write-stopped"):
+            return 0
+        return _number(self._database, "actual-delayed-write-rate") or None
+
+    def _check(self, batch: RocksBatch) -> None:
+        if self._refused is not None and batch is not self._refused:
+            raise InvariantViolation("the refused batch must be written before another one")
+        if batch.round_number != self._last_round + 1:
+            raise InvariantViolation(f"round {batch.round_number} is written after {self._last_round}")
+        tails: dict[GroupId, Index] = {}
+        for append in batch.appends:
+            group, first = append.group, append.first
+            tail = tails.get(group)
+            if tail is None:
+                tail = self.log(group).last_index()
+            if append.last_stored != tail:
+                raise InvariantViolation(
+                    f"the batch assumes that group {group} ends at {append.last_stored}, not {tail}"
+                )
+            if not 1 <= first <= tail + 1:
+                raise InvariantViolation(f"a gap in the log of group {group}: {first} after {tail}")
+            tails[group] = append.last.index
+        for group, index, _, keep in batch.cuts:
+            log = self.log(group)
+            if index < log.first_index() - 1 or (keep and index > log.last_index()):
+                raise InvariantViolation(f"the log of group {group} is cut at {index}, beyond its ends")
+
+    def sync(self) -> None:
+        """Makes every written batch durable. Blocks, and lets other threads run; waits while the disk is
+        full. Raises :class:`StoreFailed`; then all writes since the last sync may be lost, even if a later
+        sync succeeds."""
+        if not self.space.wait_for_room():
+            raise StoreFailed("the node stops while its disk is full")
+        try:
+            self._database.flush_wal(True)
+        except Exception as error:
+            raise StoreFailed(f"the sync failed: {error}") from error
+
+    def synced(self, round_number: int) -> None:
+        """Notes that this round and all before it are durable. The next batches record it."""
+        if round_number > self._last_round:
+            raise InvariantViolation(f"round {round_number} cannot be synced: {self._last_round} is the last")
+        self._synced = max(self._synced, round_number)
+
+    def replicas(self) -> Sequence[StoredReplica]:
+        """All stored replicas. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        return list(stored_replicas(self._meta_reader))
+
+    def tombstones(self) -> Mapping[GroupId, ReplicaId]:
+        """By group: the highest id of its replicas that were destroyed here. Raises :class:`StoreFailed`,
+        :class:`StoreDamaged`."""
+        return tombstones(self._meta_reader)
+
+    def log(self, group: GroupId) -> GroupLog:
+        """A group's log, the same object until its replica is destroyed. It is empty if the group is not
+        stored."""
+        log = self._logs.get(group)
+        if log is None:
+            ends = LogEnds(Index(0), Term(0), Index(0), Term(0))
+            log = self._logs[group] = GroupLog(self._log_reader, group, self.damaged, ends)
+        return log
+
+    def state(self, group: GroupId, epoch: int) -> StateView:
+        """A group's state, as written so far."""
+        return GroupRows(self._state_reader, group, epoch)
+
+    def state_snapshot(self, group: GroupId, epoch: int) -> StateView:
+        """A group's state as it is now. Later writes do not change it. May be read on any thread, by one at a
+        time, until the store closes."""
+        # This uses a cursor, since scans of rocksdict's snapshots show later writes.
+        return GroupSnapshot(self._state_reader.cursor(state_end(group, epoch)), group, epoch)
+
+    def failure(self, error: Exception) -> Exception:
+        """Turns an error of rocksdict into the one to raise. If it means damage, marks the directory."""
+        if isinstance(error, StoreFailed | StoreDamaged):
+            return error
+        text = str(error)
+        return self.damaged(text) if _is_damage(text) else StoreFailed(text or type(error).__name__)
+
+    def damaged(self, reason: str) -> StoreDamaged:
+        """Marks the directory as damaged; returns the error to raise."""
+        return _mark(self._directory, reason)
+
+    def cursor(self, family: Rdict, end: bytes) -> Cursor:
+        """A cursor of a column family, for keys before ``end``. It works until the store closes."""
+        options = ReadOptions()
+        options.set_iterate_upper_bound(end)
+        try:
+            cursor = Cursor(family.iter(options), options, self.failure)
+        except Exception as error:
+            raise self.failure(error) from error
+        self._cursors.add(cursor)
+        return cursor
+
+    def close(self) -> None:
+        """Syncs and closes the database. The directory stays locked. No other thread may use the store now,
+        and all cursors fail from here on. Does nothing the second time.
+
+        Raises :class:`StoreFailed` if the database cannot be synced or closed, and :class:`StoreDamaged` if
+        RocksDB has found its files damaged, for instance in a compaction."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        try:
+            self.sync()
+        finally:
+            for cursor in list(self._cursors):
+                cursor.release()
+            self._handles.clear()
+            self._notes.close()
+            self._close_database()
+            _THREADS.closed(self._directory.database)
+
+    def _close_database(self) -> None:
+        """Closes every column family and the database, and raises the first error."""
+        failed: Exception | None = None
+        for part in (*self._families, self._database):
+            try:
+                part.close()
+            except Exception as error:
+                failed = failed or error
+        if failed is not None and not _is_pause(failed):  # The synced log has what no table could take.
+            text = f"the database cannot be closed: {failed}"
+            raise (self.damaged(text) if _is_damage(str(failed)) else StoreFailed(text)) from failed
+
+
+class _Live:
+    """See :class:`quorate.shards.storage.store.views.Reader`."""
+
+    __slots__ = ("_family", "_store")
+
+    def __init__(self, store: RocksStore, family: Rdict) -> None:
+        self._store: Final = store
+        self._family: Final = family
+
+    def get(self, key: bytes) -> bytes | None:
+        """The row's value, or None."""
+        try:
+            value: bytes | None = self._family.get(key)
+        except Exception as error:
+            raise self._store.failure(error) from error
+        return value
+
+    def cursor(self, end: bytes) -> Cursor:
+        """A new cursor for keys before ``end``."""
+        return self._store.cursor(self._family, end)
+
+
+def _put_all(
+    batch: WriteBatch, prefix: bytes, rows: Mapping[bytes, bytes | None], handle: ColumnFamily
+) -> None:
+    """Sets rows, or deletes those whose value is None."""
+    put = batch.put
+    for key, value in rows.items():
+        if value is None:
+            batch.delete(prefix + key, handle)
+        else:
+            put(prefix + key, value, handle)
+
+
+def _number(family: Rdict, name: str) -> int:
+    return family.property_int_value("rocksdb." + name) or 0
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Whether RocksDB refused the write because it would have had to wait."""
+    return str(error).startswith("Result incomplete")
+
+
+def _is_pause(error: Exception) -> bool:
+    """Whether RocksDB takes no writes because the disk was full when it wrote a table. It tries again every
+    few seconds by itself. A write to its own log that failed is another matter: it cannot go on after that.
+    """
+    text = str(error)
+    return "No space left on device" in text and ".log:" not in text
+
+
+def _is_damage(text: str) -> bool:
+    """Whether the error means that RocksDB's files have changed or disappeared, not that the system
+    failed."""
+    return text.startswith("Corruption") or "No such file or directory" in text
+
+
+def _mark(directory: StoreDirectory, reason: str) -> StoreDamaged:
+    try:
+        return StoreDamaged(directory.mark_damaged(reason))
+    except OSError as error:
+        return StoreDamaged(f"{reason}; the directory could not be marked as damaged: {error.strerror}")
+
+
+def _open(directory: StoreDirectory, settings: StoreSettings, *, is_new: bool) -> Rdict:
+    cache = Cache(settings.cache_bytes)
+    with view_of_options(directory, _OPTIONS) as view:
+        options, _ = Options.load_latest(str(view))
+    _set_family(options, cache, 64 << 10)  # The default column family, which has no rows.
+    options.create_if_missing(is_new)
+    options.create_missing_column_families(is_new)
+    # The log was checked before, so any fault that is still there must stop the opening.
+    options.set_wal_recovery_mode(DBRecoveryMode.absolute_consistency())
+    options.set_paranoid_checks(True)
+    options.set_max_total_wal_size(settings.wal_bytes_max)
+    options.set_max_background_jobs(settings.background_jobs)
+    _bound_open_files(options)
+    options.set_skip_stats_update_on_db_open(True)
+    options.set_stats_dump_period_sec(0)
+    options.set_stats_persist_period_sec(0)
+    options.set_keep_log_file_num(4)
+    options.set_max_log_file_size(_MIB)
+    options.set_recycle_log_file_num(0)
+    options.set_bytes_per_sync(_MIB)  # Otherwise a sync of the log may wait for a whole new table.
+    buffers = {"log": settings.write_buffer_bytes, "meta": _MIB, "state": settings.write_buffer_bytes}
+    families = {name: Options(raw_mode=True) for name in FAMILIES}
+    for name, family in families.items():
+        _set_family(family, cache, buffers[name])
+    return Rdict(str(directory.database), options, column_families=families)
+
+
+def _bound_open_files(options: Options) -> None:
+    """Limits the tables to half of the file descriptors that the process has left. By default RocksDB keeps
+    all tables open."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    left = math.inf if limit == resource.RLIM_INFINITY else limit - len(os.listdir("/dev/fd"))
+    most = int(min(OPEN_TABLES_MAX, max(0, left // 2)))
+    options.set_max_open_files(most)
+    # Each part of the cache of open tables keeps at least one, so 64 parts, as by default, could keep more.
+    options.set_table_cache_num_shard_bits(min(6, max(1, most // 16).bit_length() - 1))
+    options.set_max_file_opening_threads(1)
+
+
+def _set_family(options: Options, cache: Cache, write_buffer_bytes: int) -> None:
+    tables = BlockBasedOptions()
+    tables.set_block_cache(cache)
+    tables.set_cache_index_and_filter_blocks(True)
+    tables.set_pin_l0_filter_and_index_blocks_in_cache(True)
+    tables.set_bloom_filter(10, False)
+    # Index and filters in blocks of their own: a whole filter for each of many tables would push all others
+    # out of the cache, and each read would load one again.
+    tables.set_index_type(BlockBasedIndexType.two_level_index_search())
+    tables.set_partition_filters(True)
+    tables.set_pin_top_level_index_and_filter(True)
+    tables.set_format_version(5)
+    options.set_block_based_table_factory(tables)
+    options.set_write_buffer_size(write_buffer_bytes)
+    options.set_max_write_buffer_number(3)
+    options.set_target_file_size_base(16 * _MIB)
+    # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite.
+    options.set_level_zero_file_num_compaction_trigger(16)
+    options.set_level_zero_slowdown_writes_trigger(32)
+    options.set_level_zero_stop_writes_trigger(48)
+    options.set_max_bytes_for_level_base(128 * _MIB)
+    options.set_level_compaction_dynamic_level_bytes(False)
+    # The tables of the first levels are rewritten soon. Compressing them would only cost processor time.
+    plain, packed = DBCompressionType.none(), DBCompressionType.lz4()
+    options.set_compression_per_level([plain, plain, packed, packed, packed, packed, packed])
+
+
+def _oldest_log(directory: StoreDirectory) -> int:
+    """Number of the oldest write-ahead log file that RocksDB still needs. Older ones, which a killed process
+    may leave behind, are in tables already."""
+    try:
+        with view_without_log(directory) as view:
+            database = _read_only(view)
+            oldest = _number(database, _OLDEST_LOG)
+            database.close()
+    except Exception as error:
+        raise _open_failure(directory, error) from error
+    return oldest
+
+
+def _read_only(view: Path) -> Rdict:
+    families = {name: Options(raw_mode=True) for name in FAMILIES}
+    options = Options(raw_mode=True)
+    _bound_open_files(options)
+    return Rdict(str(view), options, families, AccessType.read_only(False))
+
+
+class StoredTables:
+    """The tables of a stopped node's database, without its write-ahead log."""
+
+    def __init__(self, database: Rdict) -> None:
+        self._database: Final = database
+        self.oldest_log: Final = _number(database, _OLDEST_LOG)
+        """Number of the oldest write-ahead log file that is not in tables yet."""
+
+    def rows(self, family: int) -> Iterator[tuple[bytes, bytes]]:
+        """All rows of a column family, with their keys. RocksDB verifies the checksum of each block. Raises
+        :class:`StoreDamaged` and :class:`StoreFailed`."""
+        options = ReadOptions()  # The iterator needs them, but does not keep them alive.
+        iterator = self._database.get_column_family(FAMILIES[family]).iter(options)
+        try:
+            iterator.seek_to_first()
+            while iterator.valid():
+                yield iterator.key(), iterator.value()
+                iterator.next()
+            iterator.status()
+        except Exception as error:
+            raise _read_failure(error) from error
+
+
+@contextmanager
+def reading_tables(directory: StoreDirectory) -> Iterator[StoredTables]:
+    """Opens the tables of a stopped node, only to read them: damage is not marked. Raises
+    :class:`StoreDamaged` and :class:`StoreFailed`."""
+    with view_without_log(directory) as view:
+        try:
+            database = _read_only(view)
+        except Exception as error:
+            raise _read_failure(error) from error
+        try:
+            yield StoredTables(database)
+        finally:
+            database.close()
+
+
+def _read_failure(error: Exception) -> Exception:
+    text = str(error)
+    return StoreDamaged(text) if _is_damage(text) else StoreFailed(text)
+
+
+def _open_failure(directory: StoreDirectory, error: Exception) -> Exception:
+    """The error to raise if RocksDB does not open. An existing database with a missing part is damaged."""
+    text = str(error)
+    lacks = "does not exist" in text or "olumn famil" in text
+    if directory.has_database and (_is_damage(text) or lacks):
+        return _mark(directory, text)
+    return StoreFailed(f"cannot open the database in {directory.database}: {text}")

@@ -1,0 +1,109 @@
+"""Sets stores aside that no node can use, but that may have the last copy of a group, and deletes others.
+
+What is set aside stays in the data directory, because that is often a file system of its own. Only an
+operator deletes it.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.replica.system.hosts import NAME_TAKEN
+from quorate.shards.storage.store.directory import ASIDE, lock_directory
+from quorate.shards.storage.store.small_file import NEW_SUFFIX, sync_directory, write_small_file
+from quorate.shards.storage.store.space import FILE as RESERVE
+
+_STORE_FILES: Final = ("store", "rocks", "founding", "admission", "removed", "recovering", "times", "damaged")
+"""``store`` moves first: a directory without it never counts as whole."""
+_OWN_FILES: Final = (*_STORE_FILES, "unfinished", "view", "lock", RESERVE)
+
+
+def is_own_file(path: Path) -> bool:
+    """Whether a node has made this entry of its data directory."""
+    return path.name.removesuffix(NEW_SUFFIX) in _OWN_FILES
+
+
+def delete_store(data: Path, *, for_new_node: bool) -> Path | None:
+    """Deletes the store of a node that the cluster has removed, with those of its further processes. An
+    operator's files, such as backups, stay. A new node would refuse a directory with those, so for one they
+    are set aside. Returns where they are, if there are any. Raises ``OSError``."""
+    others = []
+    # The mark goes last. It keeps the rest from being used, and lets the next start finish the deletion.
+    for path in sorted(data.iterdir()):
+        if path.name.startswith("+") and path.name[1:].isdigit() and path.is_dir():
+            if delete_store(path, for_new_node=for_new_node) is None:
+                remove_if_empty(path)
+        elif not is_own_file(path):
+            others += [] if path.name.startswith((".", ASIDE, "lost+found")) else [path]
+        elif path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        elif path.name != "removed":
+            path.unlink()
+    place = data if others else None
+    if others and for_new_node:
+        place = _unused(data, "-files")
+        place.mkdir(mode=0o700)
+        for path in others:
+            path.rename(place / path.name)
+    (data / "removed").unlink(missing_ok=True)
+    return place
+
+
+def remove_if_empty(directory: Path) -> None:
+    """A link or a mount point stays, for the next node with that number. Raises ``OSError``."""
+    if not directory.is_symlink() and not os.path.ismount(directory) and not os.listdir(directory):
+        directory.rmdir()
+
+
+def stores_set_aside(data: Path) -> list[Path]:
+    """The stores that were set aside in a data directory."""
+    return sorted(data.glob(f"{ASIDE}*"))
+
+
+def set_first_aside(data: Path) -> None:
+    """Moves a data directory's own store into a subdirectory, and marks the recovery as unfinished. Other
+    files and the stores of further processes stay. After an interruption, a second call moves the rest.
+    Raises ``OSError`` and ``DirectoryRefused``."""
+    lock = lock_directory(data)
+    try:
+        write_small_file(data / "unfinished", {})  # Else `serve` could bootstrap an empty cluster here.
+        moving = data / f"{ASIDE}{NEW_SUFFIX}"
+        for name in _STORE_FILES:
+            if os.path.lexists(data / name):
+                moving.mkdir(mode=0o700, exist_ok=True)
+                (data / name).rename(moving / name)
+        if moving.exists():
+            sync_directory(moving)
+            moving.rename(_unused(data, ""))
+        sync_directory(data)
+    finally:
+        lock.release()
+
+
+def set_further_aside(path: Path) -> bool:
+    """Renames the directory of a further process, or the link to it. Returns False for a mount point, which
+    cannot be renamed: it gets the mark that makes ``serve`` leave it alone. Raises ``OSError`` and
+    ``DirectoryRefused``."""
+    lock = lock_directory(path)
+    try:
+        path.rename(_unused(path.parent, path.name))
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+        write_small_file(path / "removed", {"reason": f"the node of this directory {NAME_TAKEN}"})
+        return False
+    finally:
+        lock.release()
+    sync_directory(path.parent)
+    return True
+
+
+def _unused(data: Path, suffix: str) -> Path:
+    number = 1  # No endless generator expression: mypyc would turn it into a list.
+    while os.path.lexists(path := data / f"{ASIDE}-{number}{suffix}"):
+        number += 1
+    return path

@@ -1,0 +1,65 @@
+"""Small files that are written atomically.
+
+Each has one line of JSON, and its CRC-32C in hexadecimal on the next line: readable, and a flipped bit is
+noticed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Any, Final
+
+from quorate.shards.replica.messages.checksum import crc32c
+
+NEW_SUFFIX: Final = ".new"
+"""Suffix of a file that is being written. After a crash it can be ignored."""
+
+
+class SmallFileDamaged(Exception):
+    """The file's content has changed since it was written."""
+
+
+def write_small_file(path: Path, fields: dict[str, Any]) -> None:
+    """Replaces the file's content with ``fields``, durably. Blocks for two syncs.
+
+    Raises ``OSError``; the file then has either its old content or ``fields``.
+    """
+    line = json.dumps(fields, sort_keys=True).encode()
+    content = line + b"\n%08x\n" % crc32c(line)
+    new_path = path.with_name(path.name + NEW_SUFFIX)
+    descriptor = os.open(new_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    try:
+        written = 0
+        while written < len(content):
+            written += os.write(descriptor, content[written:])
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+    new_path.rename(path)
+    sync_directory(path.parent)
+
+
+def sync_directory(path: Path) -> None:
+    """Makes a directory's list of files durable. Raises ``OSError``."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def read_small_file(path: Path) -> dict[str, Any] | None:
+    """The file's fields, or None if there is no file. Raises :class:`SmallFileDamaged` and ``OSError``."""
+    try:
+        content = path.read_bytes()
+    except FileNotFoundError:
+        return None
+    line, _, rest = content.partition(b"\n")
+    if rest != b"%08x\n" % crc32c(line):
+        raise SmallFileDamaged(f"{path} fails its checksum")
+    fields = json.loads(line)
+    if not isinstance(fields, dict):
+        raise SmallFileDamaged(f"{path} does not contain a JSON object")
+    return fields

@@ -1,0 +1,147 @@
+"""Watches the free space of the disk, so that the store never finds it full.
+
+RocksDB cannot go on after a write to its log has failed. So the store asks here before each write, and waits
+while there is no room. A file of the node's own keeps some space: another program may fill the disk at once,
+and the node then deletes the file, to have room for the little that it must write while it takes no new data.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from quorate.shards.replica.interfaces.surroundings import Shortage
+
+_MIB: Final = 1 << 20
+RESERVE_BYTES_MAX: Final = 256 * _MIB
+"""With less free space than this, or than a quarter of a small disk, the node takes no new data."""
+_RESERVE_DIVISOR: Final = 4
+_KEPT_DIVISOR: Final = 4
+"""The file keeps this part of the reserve."""
+_SEVERE_DIVISOR: Final = 6
+"""With less free space than this part of the reserve, followers take no entries."""
+_ROOM_DIVISOR: Final = 8
+"""With less than this part of the reserve, the store writes nothing."""
+_CHECK_S: Final = 0.005
+"""Free space is looked up at most so often before writes."""
+_WAIT_S: Final = 0.02
+_RELEASE_S: Final = 0.5
+"""The disk must have been full for so long before the kept space is used. Else the program that fills it
+would take that, too."""
+FILE: Final = ".reserve"
+
+
+class DiskSpace:
+    """The free space of the disk with a node's data. :meth:`has_room` may be called on any thread."""
+
+    __slots__ = (
+        "_checked_s", "_directory", "_file", "_left", "_now", "_short_since_s", "free", "gives_up", "keeps",
+        "reserve",
+    )
+
+    def __init__(
+        self, directory: Path, *, keeps: bool = False, now: Callable[[], float] = time.monotonic
+    ) -> None:
+        """``keeps``: whether to keep space by a file. May change."""
+        self._directory: Final = directory
+        self._file: Final = directory / FILE
+        self.keeps = keeps
+        self._now: Final = now
+        self._checked_s = 0.0
+        self._left = 0
+        """What was free at the last look, without what was written since."""
+        self._short_since_s: float | None = None
+        """Since when there has been no room; None: there is."""
+        self.gives_up = False
+        """Whether nobody shall wait for room any more, since the node stops."""
+        found = os.statvfs(directory)
+        self.free = found.f_bavail * found.f_frsize
+        self.reserve: Final = min(RESERVE_BYTES_MAX, found.f_blocks * found.f_frsize // _RESERVE_DIVISOR)
+        if not self.has_room():
+            self._release()
+
+    def has_room(self, size: int = 0) -> bool:
+        """Whether the store may write ``size`` bytes. Call it before each write; it is cheap."""
+        now = self._now()
+        needed = self.reserve // _ROOM_DIVISOR + size
+        if self._left >= needed and now - self._checked_s < _CHECK_S:
+            self._left -= size
+            return True
+        self._checked_s = now
+        self._left = self._look()
+        if self._left < needed and self._release_in_time():
+            self._left = self._look()
+        if self._left < needed:
+            return False
+        self._short_since_s = None
+        self._left -= size
+        return True
+
+    def wait_for_room(self) -> bool:
+        """Blocks until the store may write. False if the node stops before that."""
+        while not self.has_room():
+            if self.gives_up:
+                return False
+            time.sleep(_WAIT_S)
+        return True
+
+    def check(self, former: int) -> int:
+        """Looks at the disk, and returns the :class:`Shortage`; ``former`` is the last one. Call it several
+        times a second."""
+        free, reserve = self._look(), self.reserve
+        if former:
+            reserve += reserve // 4  # Otherwise the node would change its mind all the time.
+        if free < self.reserve // _SEVERE_DIVISOR:
+            if self._release_in_time():
+                return self.check(former)
+            return Shortage.SEVERE
+        self._short_since_s = None
+        if free < reserve:
+            return Shortage.LOW
+        return Shortage.NONE
+
+    def _look(self) -> int:
+        try:
+            found = os.statvfs(self._directory)
+        except FileNotFoundError as error:
+            raise FileNotFoundError(error.errno, "it was deleted while in use", error.filename) from None
+        self.free = found.f_bavail * found.f_frsize
+        return self.free
+
+    @property
+    def must_keep(self) -> bool:
+        """Whether there is enough space to keep some of it, and none is kept."""
+        if not hasattr(os, "posix_fallocate"):
+            return False
+        return self.keeps and self.free >= 2 * self.reserve and not self._file.exists()
+
+    def keep(self) -> None:
+        """Creates the file that keeps space. May take long on a file system that cannot reserve space. Raises
+        ``OSError``."""
+        descriptor = os.open(self._file, os.O_WRONLY | os.O_CREAT, 0o600)
+        try:
+            os.posix_fallocate(descriptor, 0, self.reserve // _KEPT_DIVISOR)
+        except OSError:
+            self._file.unlink(missing_ok=True)
+            raise
+        finally:
+            os.close(descriptor)
+
+    def _release_in_time(self) -> bool:
+        """Deletes the file once the disk has been full for a while. Returns whether that has freed space."""
+        now = self._now()
+        if self._short_since_s is None:
+            self._short_since_s = now
+        return now - self._short_since_s >= _RELEASE_S and self._release()
+
+    def _release(self) -> bool:
+        """Deletes the file. Returns whether that has freed space."""
+        with suppress(FileNotFoundError):
+            had = self._file.stat().st_size > 0
+            self._file.unlink()
+            return had
+        return False

@@ -1,0 +1,135 @@
+"""Writes the engine's batches to the store, one a round and in order, and tracks what waits for each sync.
+
+A batch that the store refuses for now is repeated before any later one. Meanwhile the engine applies nothing
+and answers no reads, since both would miss the batch's rows.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.shards.replica.group.group_driver import SyncWait
+from quorate.shards.replica.interfaces.store import Batch, LogTimes, Store
+
+
+class StoreWriter:
+    """Numbers batches, writes them in order, and remembers which groups wait for their sync."""
+
+    __slots__ = ("_next", "_refused", "_requested", "_store", "_synced", "_waits", "_written", "syncs")
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._next = store.last_round + 1
+        self._written = store.last_round
+        # What an earlier process wrote may not be durable yet.
+        self._requested = -1
+        self._synced = -1
+        self._refused: deque[tuple[int, Batch]] = deque()
+        self._waits: deque[tuple[int, list[SyncWait]]] = deque()
+        self.syncs = 0
+        """Syncs of the store's log since this start."""
+
+    @property
+    def next_round(self) -> int:
+        """The number of the next batch."""
+        return self._next
+
+    @property
+    def written(self) -> int:
+        """The last batch in the store."""
+        return self._written
+
+    @property
+    def synced_round(self) -> int:
+        """The last batch known to be durable; below 0 before the first sync."""
+        return self._synced
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a batch that the store refused still waits."""
+        return bool(self._refused)
+
+    @property
+    def log_times(self) -> LogTimes:
+        """What the store knows of groups' log times."""
+        return self._store.log_times
+
+    def batch(self) -> Batch:
+        """A batch with the next number."""
+        return self._store.batch(self._next)
+
+    def write(self, batch: Batch, waits: list[SyncWait]) -> bool:
+        """Writes the batch, or queues it behind refused ones. ``waits`` continue after its sync.
+
+        Returns whether the batch is in the store. Raises ``StoreFailed``.
+        """
+        is_left_out = batch.is_empty and not _have_reads(waits)
+        if waits:
+            self._waits.append((self._next - 1 if is_left_out else self._next, waits))
+        if is_left_out:
+            return not self._refused
+        number = self._next
+        self._next += 1
+        if self._refused or not self._store.write(batch):
+            self._refused.append((number, batch))
+            return False
+        self._written = number
+        return True
+
+    def sync_last(self) -> None:
+        """Requests a sync of the last batch, although no group waits for it."""
+        self._waits.append((self._next - 1, []))
+
+    def retry(self) -> bool:
+        """Writes refused batches, in order. Returns whether all are written."""
+        while self._refused:
+            number, batch = self._refused[0]
+            if not self._store.write(batch):
+                return False
+            self._written = number
+            self._refused.popleft()
+        return True
+
+    def wanted(self) -> int | None:
+        """The round to request a sync for, if one waits that was not requested yet."""
+        if not self._waits or self._waits[-1][0] <= self._requested:
+            return None  # Nothing is new, as in most rounds.
+        for number, _ in reversed(self._waits):
+            if number <= self._written:
+                if number <= self._requested:
+                    return None
+                self._requested = number
+                return number
+        return None
+
+    def synced(self, number: int) -> None:
+        """Everything up to ``number`` is durable."""
+        if number > self._written:
+            raise InvariantViolation(f"round {number} is synced, but {self._written} is the last written")
+        self.syncs += 1
+        if number > self._synced:
+            self._synced = number
+            self._store.synced(number)
+
+    def prove(self, number: int) -> None:
+        """Makes the reads of the rounds up to ``number`` due before their sync."""
+        reads = [
+            wait.take_reads() for at, waits in self._waits if at <= number
+            for wait in waits if wait.reads is not None
+        ]
+        if reads:
+            self._waits.appendleft((self._synced, reads))
+
+    def due(self) -> list[SyncWait]:
+        """Returns what waited for rounds that are synced by now."""
+        found: list[SyncWait] = []
+        while self._waits and self._waits[0][0] <= self._synced:
+            found.extend(self._waits.popleft()[1])
+        return found
+
+
+def _have_reads(waits: list[SyncWait]) -> bool:
+    """Whether reads wait for the sync. They need a batch of their own, even an empty one: the sync of an
+    earlier batch may have begun before they arrived."""
+    return any(wait.reads is not None for wait in waits)

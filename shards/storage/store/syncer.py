@@ -1,0 +1,143 @@
+"""The sync thread: it makes written rounds durable.
+
+A sync takes hundreds of microseconds, in which the event loop can work on; a sync from a thread of its own
+costs the loop about ten. All rounds that are written during a sync share the next one.
+
+Python runs one thread at a time, and compiled code keeps the interpreter until its next system call. If the
+loop went on to apply entries for half a millisecond, the sync would begin that much later. So the loop can
+wait until the sync thread has entered its system call, see :meth:`SyncRequests.begin`.
+"""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+BEGIN_S: Final = 0.002
+"""The longest wait for a sync to begin: on a busy computer the thread may not get a processor."""
+
+
+class Durable(Protocol):
+    """The store."""
+
+    def sync(self) -> None:
+        """Makes everything written before the call durable. Blocks. Raises an error if it cannot."""
+
+
+class EventLoop(Protocol):
+    """Takes calls from other threads; see :class:`quorate.router.links.network.Poller`."""
+
+    def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
+        """Runs ``call`` on the loop's thread. May be called from any thread."""
+
+
+class SyncRequests:
+    """Hands requests for syncs from the event loop to the thread that syncs, and their ends back.
+
+    ``done`` is called on the loop's thread with the highest round of each successful sync.
+    """
+
+    __slots__ = ("_begun", "_done", "_is_new", "_last", "_loop", "_queue")
+
+    def __init__(self, loop: EventLoop, done: Callable[[int], object]) -> None:
+        self._loop: Final = loop
+        self._done: Final = done
+        self._begun: Final = threading.Lock()
+        """Released by the sync thread when a sync begins."""
+        self._last: int | None = None
+        """The last round that was requested and is not known to be durable."""
+        self._is_new = False
+        """Whether no other sync was running at the request, and :meth:`begin` was not called for it yet."""
+        self._queue: Final[queue.SimpleQueue[int | None]] = queue.SimpleQueue()
+
+    # --- On the loop's thread -----------------------------------------------------------------------
+
+    def request(self, round_number: int) -> None:
+        """Requests a sync of everything written so far, up to ``round_number``. After a failure or
+        :meth:`close` there is no answer."""
+        if self._last is None:
+            self._is_new = True
+            self._begun.acquire(blocking=False)
+        self._last = round_number
+        self._queue.put(round_number)
+
+    def begin(self) -> None:
+        """Waits until the requested sync begins, about 50 µs and at most ``BEGIN_S``. Returns at once if
+        another sync was running at the request."""
+        if self._is_new:
+            self._is_new = False
+            self._begun.acquire(timeout=BEGIN_S)
+
+    def close(self) -> None:
+        """Tells the thread that no request follows."""
+        self._queue.put(None)
+
+    def _finish(self, round_number: int) -> object:
+        if self._last == round_number:
+            self._last = None
+        return self._done(round_number)
+
+    # --- On the thread that syncs -------------------------------------------------------------------
+
+    @property
+    def requested(self) -> int | None:
+        """The last round that was requested, unless it is known to be durable."""
+        return self._last
+
+    def take(self, timeout_s: float | None = None) -> int | None:
+        """Waits for requests, and returns the highest requested round. None: there was no request in time, or
+        none follows."""
+        try:
+            wanted = self._queue.get(timeout=timeout_s)
+        except queue.Empty:
+            return None
+        while wanted is not None and not self._queue.empty():
+            later = self._queue.get()
+            if later is None:
+                self._queue.put(None)  # To be found after the sync of the earlier requests.
+                break
+            wanted = max(wanted, later)
+        if self._begun.locked():
+            self._begun.release()
+        return wanted
+
+    def synced(self, round_number: int) -> None:
+        """Reports that a round which :meth:`take` returned is durable."""
+        self._loop.run_sync_soon(self._finish, round_number)
+
+
+class SyncThread(SyncRequests):
+    """The :class:`quorate.shards.replica.interfaces.store.Syncer` of a node with a disk.
+
+    ``failed`` is called on the loop's thread once, with the error of the first sync that fails, and no sync
+    follows. A second try could succeed without the data, since the system may have dropped the pages that it
+    could not write.
+    """
+
+    __slots__ = ("_failed", "_store", "_thread")
+
+    def __init__(
+        self, store: Durable, loop: EventLoop, done: Callable[[int], object],
+        failed: Callable[[Exception], object],
+    ) -> None:
+        super().__init__(loop, done)
+        self._store: Final = store
+        self._failed: Final = failed
+        self._thread: Final = threading.Thread(target=self._run, name="log syncer", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        """Finishes the requested syncs and ends the thread. Blocks."""
+        super().close()
+        self._thread.join()
+
+    def _run(self) -> None:
+        while (wanted := self.take()) is not None:
+            try:
+                self._store.sync()
+            except Exception as error:
+                self._loop.run_sync_soon(self._failed, error)
+                return
+            self.synced(wanted)

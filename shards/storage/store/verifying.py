@@ -1,0 +1,75 @@
+"""Reads a stopped node's data as a whole, and verifies every checksum. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.log_record import decode_record
+from quorate.shards.storage.store.batch import FAMILIES, LOG, META
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, reading_directory
+from quorate.shards.storage.store.layout import opened
+from quorate.shards.storage.store.rocks import StoredTables, reading_tables
+from quorate.shards.storage.store.wal import check_wal, wal_files
+
+_ROWS_A_STEP: Final = 1000
+"""Rows between two reports of progress."""
+
+
+class Part(NamedTuple):
+    """What was read of a part of the data."""
+
+    part: str
+    rows: int | None
+    """None if they were not counted."""
+    bytes: int
+    fault: str
+    """The first fault; empty if there is none."""
+
+
+def verify(path: Path, progress: Callable[[int], object]) -> list[Part]:
+    """Reads all data in a node's directory. ``progress`` gets the number of rows read so far. Blocks.
+
+    Raises :class:`DirectoryRefused` if the directory is in use or no node's, and :class:`StoreDamaged` if it
+    is marked as damaged or its tables cannot be opened. Raises ``StoreFailed`` and ``OSError`` if the disk
+    fails.
+    """
+    with reading_directory(path) as directory:
+        if not directory.has_database:
+            raise DirectoryRefused(f"{path} has no data yet: its node has never run")
+        with reading_tables(directory) as tables:
+            log = _read_log(directory, tables.oldest_log)
+            parts: list[Part] = []
+            for family in range(len(FAMILIES)):
+                before = sum(part.rows or 0 for part in parts)
+                parts.append(_read_rows(tables, family, before, progress))
+    return [*parts, log]
+
+
+def _read_rows(tables: StoredTables, family: int, before: int, progress: Callable[[int], object]) -> Part:
+    """RocksDB verifies each block. Entries and the data of replicas have checksums of their own, too."""
+    rows = size = 0
+    fault = ""
+    try:
+        for key, row in tables.rows(family):
+            rows += 1
+            size += len(key) + len(row)
+            if rows % _ROWS_A_STEP == 0:
+                progress(before + rows)
+            if family == LOG:
+                decode_record(row)
+            elif family == META:
+                opened(key, row)
+    except StoreDamaged as error:
+        fault = str(error)
+    return Part(FAMILIES[family], rows, size, fault)
+
+
+def _read_log(directory: StoreDirectory, oldest: int) -> Part:
+    """A torn end is no damage: its writes were never acknowledged."""
+    report = check_wal(directory.database, oldest)
+    size = sum(path.stat().st_size for path in wal_files(directory.database))
+    fault = f"round {report.lost} was synced but is missing ({report.fault})" if report.is_damage else ""
+    return Part("write-ahead log", None, size, fault)

@@ -1,0 +1,250 @@
+"""Reads a group's log, and the rows of a group's state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, NamedTuple, Protocol
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import GroupId
+from quorate.raftgroup.types import Entry, Index, Term
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.log_record import decode_record, record_term
+from quorate.shards.storage.store.cursors import Cursor, DatabaseIterator
+from quorate.shards.storage.store.layout import LOG_KEY, state_end, state_prefix
+
+
+class Reader(Protocol):
+    """A column family with everything written so far."""
+
+    def get(self, key: bytes) -> bytes | None:
+        """The row's value, or None."""
+
+    def cursor(self, end: bytes) -> Cursor:
+        """A new cursor for keys before ``end``. The caller moves it to its first key."""
+
+
+class GroupRows:
+    """A group's state, as written so far; see :class:`quorate.shards.replica.interfaces.store.StateView`."""
+
+    __slots__ = ("_end", "_prefix", "_reader")
+
+    def __init__(self, reader: Reader, group: GroupId, epoch: int) -> None:
+        self._reader: Final = reader
+        self._prefix: Final = state_prefix(group, epoch)
+        self._end: Final = state_end(group, epoch)
+
+    def get(self, key: bytes) -> bytes | None:
+        """The row's value, or None. Raises ``StoreFailed``, ``StoreDamaged``."""
+        return self._reader.get(self._prefix + key)
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Rows with ``start <= key`` and, unless None, ``key < end``. Later writes do not show. Raises
+        ``StoreFailed``, ``StoreDamaged``, here or from the iterator."""
+        begin = self._prefix + start
+        stop = self._end if end is None else self._prefix + end
+        return between(self._reader.cursor, begin, stop, len(self._prefix), reverse)
+
+
+class GroupSnapshot:
+    """A group's state at one moment; see :class:`quorate.shards.replica.interfaces.store.StateView`.
+
+    May be read on any thread, by one at a time. All reads share one cursor, since RocksDB cannot copy it. So
+    a scan has to move the cursor back if another read has moved it.
+    """
+
+    __slots__ = ("_cursor", "_end", "_prefix")
+
+    def __init__(self, cursor: Cursor, group: GroupId, epoch: int) -> None:
+        self._cursor: Final = cursor
+        self._prefix: Final = state_prefix(group, epoch)
+        self._end: Final = state_end(group, epoch)
+
+    def get(self, key: bytes) -> bytes | None:
+        """The row's value, or None. Raises ``StoreFailed``, ``StoreDamaged``."""
+        key = self._prefix + key
+        cursor = self._cursor
+        cursor.user = None
+        try:
+            cursor.iterator.seek(key)
+            if cursor.iterator.valid():
+                return cursor.iterator.value() if cursor.iterator.key() == key else None
+            cursor.iterator.status()
+        except Exception as error:
+            raise cursor.failure(error) from error
+        return None
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Rows with ``start <= key`` and, unless None, ``key < end``. The iterator raises ``StoreFailed`` and
+        ``StoreDamaged``."""
+        begin = self._prefix + start
+        stop = self._end if end is None else self._prefix + end
+        return between(lambda _: self._cursor, begin, stop, len(self._prefix), reverse)
+
+
+def between(
+    cursor_before: Callable[[bytes], Cursor], begin: bytes, stop: bytes, cut: int, reverse: bool
+) -> Iterator[tuple[bytes, bytes]]:
+    """Rows with ``begin <= key < stop``, without the first ``cut`` bytes of each key. ``cursor_before``
+    returns a cursor for keys before its argument."""
+    if begin >= stop:
+        return iter(())
+    return (backward if reverse else forward)(cursor_before(stop), begin, stop, cut)
+
+
+def forward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
+    """Rows with ``begin <= key < stop``, without the first ``cut`` bytes of each key."""
+    me = object()
+    try:
+        cursor.iterator.seek(begin)
+        cursor.user = me
+        row = _row(cursor.iterator)
+        while row is not None and row[0] < stop:
+            key, value = row
+            yield key[cut:], value
+            if cursor.user is not me:
+                cursor.iterator.seek(key)
+                cursor.user = me
+            row = _next_row(cursor.iterator)
+    except Exception as error:
+        raise cursor.failure(error) from error
+
+
+def _next_row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
+    iterator.next()
+    return _row(iterator)
+
+
+def _row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
+    key = iterator.key()
+    if key is None:
+        iterator.status()
+        return None
+    return key, iterator.value()
+
+
+def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of :func:`forward` in reverse order. The cursor has no lower bound, since rocksdict's setter
+    for it sets the upper one. So this compares each key with ``begin``."""
+    me = object()
+    try:
+        cursor.iterator.seek_for_prev(stop)
+        cursor.user = me
+        while cursor.iterator.valid():
+            key = cursor.iterator.key()
+            if key is None or key < begin:
+                return
+            if key < stop:
+                yield key[cut:], cursor.iterator.value()
+                if cursor.user is not me:
+                    cursor.iterator.seek(key)
+                    cursor.user = me
+            cursor.iterator.prev()
+        cursor.iterator.status()
+    except Exception as error:
+        raise cursor.failure(error) from error
+
+
+class LogEnds(NamedTuple):
+    """First and last entry of a stored log."""
+
+    base: Index
+    """The last entry that was cut from the log; 0 if none was."""
+    base_term: Term
+    last: Index
+    """The last entry; equal to ``base`` if the log is empty."""
+    last_term: Term
+
+
+class GroupLog:
+    """A group's log; see :class:`quorate.raftgroup.types.LogReader`. Keeps first and last entry in memory."""
+
+    __slots__ = ("_base_term", "_damaged", "_first", "_group", "_last", "_last_term", "_reader")
+
+    def __init__(
+        self, reader: Reader, group: GroupId, damaged: Callable[[str], StoreDamaged], ends: LogEnds
+    ) -> None:
+        self._reader: Final = reader
+        self._group: Final = group
+        self._damaged: Final = damaged
+        self._first = Index(ends.base + 1)
+        self._base_term = ends.base_term
+        self._last = ends.last
+        self._last_term = ends.last_term
+
+    def first_index(self) -> Index:
+        """Index of the first entry that was not cut; 1 if none was."""
+        return self._first
+
+    def last_index(self) -> Index:
+        """Index of the last entry; one below the first if the log is empty."""
+        return self._last
+
+    def term(self, index: Index) -> Term:
+        """Term of a stored entry, or of the one before the first; 0 for index 0. Raises ``StoreFailed``,
+        ``StoreDamaged``."""
+        if index == self._last:
+            return self._last_term
+        if index == self._first - 1:
+            return self._base_term
+        self._check(index)
+        record = self._reader.get(LOG_KEY.pack(self._group, index))
+        if record is None:
+            raise self._damaged(f"entry {index} of group {self._group} is missing")
+        self._decode(index, record)
+        return record_term(record)
+
+    def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
+        """Entries from ``low`` to before ``high_exclusive``, or to the end of the log. Their records have at
+        most ``bytes_max`` bytes together, unless the first alone has more. Raises ``StoreFailed``,
+        ``StoreDamaged``."""
+        self._check(low)
+        high = min(high_exclusive, self._last + 1)
+        if low >= high:
+            return ()
+        found: list[Entry] = []
+        size = 0
+        expected = low
+        begin, stop = LOG_KEY.pack(self._group, low), LOG_KEY.pack(self._group, high)
+        for key, record in forward(self._reader.cursor(stop), begin, stop, 0):
+            if key != LOG_KEY.pack(self._group, expected):
+                break
+            size += len(record)
+            if found and size > bytes_max:
+                return found
+            found.append(self._decode(expected, record))
+            expected = Index(expected + 1)
+        if expected != high:
+            raise self._damaged(f"entry {expected} of group {self._group} is missing")
+        return found
+
+    def wrote(self, last: Entry) -> None:
+        """A batch was written, after which ``last`` is the last entry."""
+        self._last = last.index
+        self._last_term = last.term
+
+    def was_cut(self, index: Index, term: Term, *, keep: bool) -> None:
+        """A batch was written that cut the log up to ``index``."""
+        self._first = Index(index + 1)
+        self._base_term = term
+        if not keep or index == self._last:
+            self._last, self._last_term = index, term
+
+    def _check(self, index: Index) -> None:
+        if not self._first <= index <= self._last:
+            raise InvariantViolation(
+                f"read of entry {index} of group {self._group}, whose log has {self._first} to {self._last}"
+            )
+
+    def _decode(self, index: Index, record: bytes) -> Entry:
+        try:
+            entry = decode_record(record)
+        except StoreDamaged as error:
+            raise self._damaged(f"group {self._group}, entry {index}: {error}") from error
+        if entry.index != index:
+            raise self._damaged(f"group {self._group}: the record of entry {index} has entry {entry.index}")
+        return entry

@@ -1,0 +1,279 @@
+"""Checks RocksDB's write-ahead log before RocksDB reads it, to tell a torn tail from damage.
+
+A crash may cut off the last writes, which were never acknowledged. That is a torn tail. Everything else that
+is missing is damage, and RocksDB cannot tell the two apart:
+
+- Its point-in-time recovery silently drops acknowledged records after a damaged one.
+- One flipped bit can turn a record's type into a recyclable one. In the first record of a file, all recovery
+  modes, even the strict one, take this for the end of the log. In a later record, the open never returns.
+
+So RocksDB only ever opens a log without faults, or one whose torn tail was cut off.
+
+The format: a file consists of blocks of 32 KiB. A record is ``crc u32 | length u16 | type u8 | payload``,
+little-endian, and does not cross the end of a block. The checksum is the masked CRC-32C of type and payload.
+Types 5 to 8 have the log's number (u32) after the type, and the checksum covers it. Longer data is split into
+a first record, middle ones and a last one. Together they contain a batch: ``sequence u64 | count u32``, then
+its operations. In our batches the first operation sets the ``W`` row of ``meta``: the batch's round, and the
+last round that was synced when the batch was written.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from quorate.shards.replica.interfaces.store import StoreDamaged
+from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.store.layout import ROUND_KEY, RoundRow, decode_round
+
+BLOCK_BYTES: Final = 32768
+_HEADER: Final = struct.Struct("<IHB")
+_HEADER_BYTES: Final = 7
+_RECYCLABLE_HEADER_BYTES: Final = 11
+_RECYCLABLE_MIN: Final = 5
+_TYPE_MAX: Final = 8
+_FULL: Final = 1
+_FIRST: Final = 2
+_MIDDLE: Final = 3
+_LAST: Final = 4
+_BATCH_HEADER_BYTES: Final = 12
+_PUT_IN_COLUMN_FAMILY: Final = 5
+_VARINT_BYTES_MAX: Final = 10
+
+
+class WalBatch(NamedTuple):
+    """A complete batch."""
+
+    row: RoundRow
+    end: int
+    """Offset of the first byte after the batch."""
+
+
+class WalFault(NamedTuple):
+    """Bytes that do not belong to a complete batch."""
+
+    offset: int
+    what: str
+
+
+class WalReport(NamedTuple):
+    """The state of a write-ahead log."""
+
+    fault: str | None
+    """Place and kind of the first fault; None if there is none."""
+    last: int | None
+    """Round of the last batch before the fault, or of the whole log; None if there is no batch."""
+    synced: int
+    """The highest round that any batch, before or after the fault, records as synced; 0 if there is none."""
+    cut: tuple[Path, int] | None
+    """The file with the fault, and the offset at which to cut it."""
+    later_files: tuple[Path, ...]
+    """The files after the one with the fault."""
+    resumed: int | None
+    """Round of the first batch after the fault; None if there is none."""
+    padded: tuple[tuple[Path, int], ...]
+    """Files that end in zeros, and where the zeros begin. A crash leaves them if a file had grown before its
+    new part was written. RocksDB reports damage if there are fewer zeros than a record's header has bytes."""
+
+    @property
+    def lost(self) -> int | None:
+        """A round that is missing at the fault, if it is known."""
+        if self.fault is None:
+            return None
+        if self.last is not None:
+            return self.last + 1
+        return None if self.resumed is None else self.resumed - 1
+
+    @property
+    def is_damage(self) -> bool:
+        """Whether the missing round had been synced, according to a later batch."""
+        return self.lost is not None and self.synced >= self.lost
+
+
+def check_wal(directory: Path, oldest: int = 0) -> WalReport:
+    """Checks the write-ahead log files in ``directory`` from number ``oldest`` on. The content of older files
+    is in tables already. Changes nothing. Blocks, about 0.3 s for 100 MB. Raises ``OSError``."""
+    check = _Check()
+    for path in wal_files(directory):
+        if int(path.stem) >= oldest:
+            check.read(path)
+    return WalReport(
+        check.fault, check.last, check.synced, check.cut, tuple(check.later_files), check.resumed,
+        tuple(check.padded),
+    )
+
+
+def wal_files(directory: Path) -> list[Path]:
+    """The write-ahead log files of a database, oldest first."""
+    return sorted(directory.glob("*.log"), key=lambda path: int(path.stem))
+
+
+class _Check:
+    """Reads the files in order. Batches after the first fault only serve as evidence of damage."""
+
+    __slots__ = ("_end", "cut", "fault", "last", "later_files", "padded", "resumed", "synced")
+
+    def __init__(self) -> None:
+        self._end = 0
+        self.fault: str | None = None
+        self.last: int | None = None
+        self.synced = 0
+        self.cut: tuple[Path, int] | None = None
+        self.later_files: list[Path] = []
+        self.resumed: int | None = None
+        self.padded: list[tuple[Path, int]] = []
+
+    def read(self, path: Path) -> None:
+        """Reads the next file."""
+        if self.fault is not None:
+            self.later_files.append(path)
+        self._end = 0
+        data = path.read_bytes()
+        for item in read_wal(data, int(path.stem)):
+            if isinstance(item, WalBatch):
+                self._batch(path, item)
+            else:
+                self._fault(path, item.offset, item.what)
+        if self.fault is None and self._end < len(data):
+            self.padded.append((path, self._end))
+
+    def _batch(self, path: Path, item: WalBatch) -> None:
+        row = item.row
+        self.synced = max(self.synced, row.synced)
+        if self.fault is None:
+            if self.last is not None and row.round != self.last + 1:
+                self._fault(path, self._end, f"round {row.round} follows round {self.last}")
+            else:
+                self.last = row.round
+                self._end = item.end
+        if self.fault is not None and self.resumed is None:
+            self.resumed = row.round
+
+    def _fault(self, path: Path, offset: int, what: str) -> None:
+        if self.fault is None:
+            self.fault = f"{path.name} at byte {offset}: {what}"
+            self.cut = (path, self._end)
+
+
+def read_wal(data: bytes, log_number: int) -> Iterator[WalBatch | WalFault]:
+    """The batches and faults of a file, in order. After a fault, reading goes on at the next complete record,
+    even in the middle of a block."""
+    parts: list[bytes] = []
+    began = 0
+    for kind, offset, end, payload in _records(data, log_number):
+        if kind in (_FULL, _FIRST) and parts:
+            yield WalFault(began, "a batch without its end")
+            parts = []
+        if kind == 0:
+            if parts:
+                yield WalFault(began, "a batch without its end")
+                parts = []
+            yield WalFault(offset, payload.decode())
+            continue
+        if kind in (_MIDDLE, _LAST) and not parts:
+            yield WalFault(offset, "a batch without its beginning")
+            continue
+        if kind in (_FULL, _FIRST):
+            began = offset
+        parts.append(payload)
+        if kind in (_FULL, _LAST):
+            batch = b"".join(parts)
+            parts = []
+            row = _round_of(batch)
+            yield WalBatch(row, end) if row is not None else WalFault(began, "a batch without its round")
+    if parts:
+        yield WalFault(began, "a batch without its end")
+
+
+def _records(data: bytes, log_number: int) -> Iterator[tuple[int, int, int, bytes]]:
+    """The records as (type 1 to 4, offset, end, payload). Type 0 is a fault, with a description as the
+    payload."""
+    offset = 0
+    size = len(data)
+    used = len(data.rstrip(b"\0"))
+    while offset < size:
+        room = BLOCK_BYTES - offset % BLOCK_BYTES
+        if room < _HEADER_BYTES:
+            # The rest of a block that is too small for a header.
+            if any(data[offset : offset + room]):
+                yield 0, offset, offset, b"the end of a block is not zero"
+            offset += room
+            continue
+        record = _record_at(data, offset, log_number)
+        if record is not None:
+            kind, end, payload = record
+            yield kind, offset, end, payload
+            offset = end
+        elif offset >= used:
+            # The rest of the file is zeros: space that was never written. This is normal after a crash.
+            return
+        else:
+            yield 0, offset, offset, b"no complete record"
+            offset = _resume(data, offset, log_number)
+
+
+def _record_at(data: bytes, offset: int, log_number: int) -> tuple[int, int, bytes] | None:
+    """The record that starts at ``offset``, as (type 1 to 4, end, payload); None if there is no complete
+    one."""
+    room = min(BLOCK_BYTES - offset % BLOCK_BYTES, len(data) - offset)
+    if room < _HEADER_BYTES:
+        return None
+    masked, length, kind = _HEADER.unpack_from(data, offset)
+    if not _FULL <= kind <= _TYPE_MAX:
+        return None
+    recyclable = kind >= _RECYCLABLE_MIN
+    header_bytes = _RECYCLABLE_HEADER_BYTES if recyclable else _HEADER_BYTES
+    if header_bytes + length > room:
+        return None
+    begin = offset + header_bytes
+    end = begin + length
+    rotated = (masked - 0xA282EAD8) & 0xFFFFFFFF
+    if (rotated >> 17 | rotated << 15) & 0xFFFFFFFF != crc32c(data[offset + 6 : end]):
+        return None
+    if recyclable:
+        # The number of another log: a record from before the file was recycled.
+        if int.from_bytes(data[offset + 7 : begin], "little") != log_number & 0xFFFFFFFF:
+            return None
+        kind -= _RECYCLABLE_MIN - _FULL
+    return kind, end, data[begin:end]
+
+
+def _resume(data: bytes, offset: int, log_number: int) -> int:
+    """Offset of the next complete record after a fault: in the same block, or else the start of the next
+    block, where a record always begins."""
+    block_end = min(offset - offset % BLOCK_BYTES + BLOCK_BYTES, len(data))
+    for candidate in range(offset + 1, block_end - _HEADER_BYTES + 1):
+        if _FULL <= data[candidate + 6] <= _TYPE_MAX and _record_at(data, candidate, log_number) is not None:
+            return candidate
+    return block_end
+
+
+def _round_of(batch: bytes) -> RoundRow | None:
+    """The ``W`` row in a batch's first operation, or None."""
+    try:
+        if batch[_BATCH_HEADER_BYTES] != _PUT_IN_COLUMN_FAMILY:
+            return None
+        _, offset = _varint(batch, _BATCH_HEADER_BYTES + 1)
+        key, offset = _sized(batch, offset)
+        row, _ = _sized(batch, offset)
+        return decode_round(row) if key == ROUND_KEY else None
+    except (IndexError, ValueError, StoreDamaged):
+        return None
+
+
+def _sized(data: bytes, offset: int) -> tuple[bytes, int]:
+    length, offset = _varint(data, offset)
+    return data[offset : offset + length], offset + length
+
+
+def _varint(data: bytes, offset: int) -> tuple[int, int]:
+    value = 0
+    for shift in range(0, 7 * _VARINT_BYTES_MAX, 7):
+        byte = data[offset]
+        value |= (byte & 0x7F) << shift
+        offset += 1
+        if byte < 0x80:
+            return value, offset
+    raise ValueError("a number that does not end")

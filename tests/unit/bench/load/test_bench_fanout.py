@@ -1,0 +1,57 @@
+"""When events have reached all watchers."""
+
+from __future__ import annotations
+
+import resource
+import time
+from pathlib import Path
+
+import pytest
+import trio
+import trio.testing
+from hypothesis import given
+from hypothesis import strategies as st
+
+from quorate.bench.load.runs.fanout import WATCHERS, Board, allow_files
+from quorate.bench.load.runs.recording import LoadFailed
+
+pytestmark = pytest.mark.long("laboratory")
+
+
+@given(st.integers(1, 5), st.lists(st.tuples(st.integers(0, 4), st.integers(1, 4)), max_size=40))
+def test_an_event_has_arrived_when_the_last_watcher_has_received_it(
+    watchers: int, packets: list[tuple[int, int]]
+) -> None:
+    board, had = Board(watchers), [0] * watchers
+    for number, events in packets:
+        at = number % watchers
+        had[at] += events
+        began = time.perf_counter()
+        known = len(board.arrived)
+        board.receive(at, events)
+        assert len(board.arrived) == min(had)
+        assert all(moment >= began for moment in board.arrived[known:])
+    assert list(board.arrived) == sorted(board.arrived)
+
+
+async def test_a_wait_for_events_ends_when_all_watchers_have_them() -> None:
+    board = Board(2)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(board.until, 2)
+        await trio.testing.wait_all_tasks_blocked()
+        board.receive(0, 2)
+        board.receive(1)
+        await trio.testing.wait_all_tasks_blocked()
+        assert len(nursery.child_tasks) == 1
+        board.receive(1)
+    with pytest.raises(LoadFailed, match="watchers received more than the 1 events that were written"):
+        await board.until(1)
+
+
+def test_too_many_open_files_are_refused() -> None:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard == resource.RLIM_INFINITY:
+        pytest.skip("there is no limit here")
+    Board(WATCHERS)
+    with pytest.raises(LoadFailed, match=rf"open files are needed, {hard} are allowed: raise ulimit -n"):
+        allow_files(int(Path("/proc/sys/fs/nr_open").read_text()) + 1)

@@ -1,0 +1,183 @@
+"""Calls in a closed loop and at a rate, on operations that stand in for a server."""
+
+from __future__ import annotations
+
+import time
+from types import SimpleNamespace
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from quorate.bench.load.runs.loops import Alarm, drive
+from quorate.bench.load.runs.recording import LoadFailed, Seen
+from quorate.primitives.errors import Unavailable
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.long("laboratory")
+RATE = 200.0
+
+
+class SimulatedAlarm:
+    """An alarm on trio's clock."""
+
+    moment = 0.0
+
+    def set(self, moment: float) -> bool:
+        self.moment = moment
+        return moment > trio.current_time()
+
+    def clear(self) -> None:
+        pass
+
+    def close(self) -> None:
+        pass
+
+
+@pytest.fixture
+def clock(autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> MockClock:
+    """Runs the load on a simulated clock."""
+    simulated = SimpleNamespace(perf_counter=trio.current_time, process_time=time.process_time)
+    monkeypatch.setattr("quorate.bench.load.runs.loops.time", simulated)
+    monkeypatch.setattr("quorate.bench.load.runs.loops.Alarm", SimulatedAlarm)
+    monkeypatch.setattr("anyio.wait_readable", lambda alarm: trio.sleep_until(alarm.moment))
+    return autojump_clock
+
+
+class Stalling:
+    """Answers after a millisecond, but not at all for a while that begins some time after the first call."""
+
+    def __init__(self, after: float, seconds: float) -> None:
+        self._after, self._seconds = after, seconds
+        self._first: float | None = None
+        self.met = 0
+        """Calls that came meanwhile."""
+
+    async def answer(self) -> None:
+        await trio.sleep(0.001)
+        now = trio.current_time()
+        self._first = self._first if self._first is not None else now
+        begin = self._first + self._after
+        if begin <= now < begin + self._seconds:
+            self.met += 1
+            await trio.sleep(begin + self._seconds - now)
+
+
+def slow(seen: Seen, seconds: float) -> int:
+    return sum(latency >= seconds for latency in seen.latencies.seconds)
+
+
+async def linger() -> None:
+    await trio.sleep(0.3)
+
+
+@pytest.mark.parametrize("callers", [2, 64])
+async def test_at_a_rate_a_stall_shows_in_the_latency_of_every_call_that_was_due(
+    callers: int, clock: MockClock
+) -> None:
+    server = Stalling(after=0.1, seconds=0.2)
+    seen = await drive([server.answer] * callers, RATE, 0.5)
+    assert len(seen.latencies) == 100, "each call that was due was made"
+    # Those that were due in the first half of the stall wait for all of the second, begun or not.
+    assert slow(seen, 0.1) >= 18
+    assert seen.load().p90_ms >= 50
+
+
+async def test_in_a_closed_loop_a_stall_shows_once_for_each_caller(clock: MockClock) -> None:
+    server = Stalling(after=0.1, seconds=0.2)
+    seen = await drive([server.answer] * 2, None, 0.5)
+    assert server.met == 2
+    assert slow(seen, 0.1) >= 2
+
+
+async def test_at_a_rate_calls_begin_whether_earlier_ones_are_answered_or_not(clock: MockClock) -> None:
+    begun, all_begun = 0, trio.Event()
+
+    async def wait_for_the_others() -> None:
+        nonlocal begun
+        begun += 1
+        if begun == 20:
+            all_begun.set()
+        await all_begun.wait()
+
+    with trio.fail_after(GUARD_S):
+        seen = await drive([wait_for_the_others] * 20, RATE, 0.1)
+    assert len(seen.latencies) == 20
+
+
+async def test_at_a_rate_no_call_begins_before_it_is_due(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On the real clock, with the real alarm."""
+    monkeypatch.setattr("quorate.bench.load.runs.recording.LATE_SECONDS", GUARD_S)
+    moments: list[float] = []
+
+    async def note() -> None:
+        moments.append(time.perf_counter())
+        await trio.lowlevel.checkpoint()
+
+    before = time.perf_counter()
+    await drive([note] * 4, RATE, 0.1)
+    assert len(moments) == 20
+    assert all(moment >= before + number / RATE for number, moment in enumerate(moments))
+
+
+async def test_at_a_rate_the_time_until_a_call_is_due_is_not_latency(clock: MockClock) -> None:
+    seen = await drive([trio.lowlevel.checkpoint] * 4, RATE, 0.1)
+    assert list(seen.latencies.seconds) == pytest.approx([0] * 20)
+
+
+async def test_calls_that_are_too_late_are_given_up_and_counted(
+    monkeypatch: pytest.MonkeyPatch, clock: MockClock
+) -> None:
+    monkeypatch.setattr("quorate.bench.load.runs.recording.LATE_SECONDS", 0.0)
+    seen = await drive([linger], 100.0, 0.2)
+    assert (len(seen.latencies), seen.given_up) == (1, 19)
+    assert seen.load().extra == {"given_up_calls": 19.0}
+
+
+@pytest.mark.parametrize("rate", [None, RATE])
+async def test_failed_calls_are_counted_but_are_not_operations(rate: float | None, clock: MockClock) -> None:
+    count = 0
+
+    async def fail_at_times() -> None:
+        nonlocal count
+        count += 1
+        await trio.sleep(0.001)
+        if count % 2:
+            raise Unavailable("no node is in reach")
+
+    seen = await drive([fail_at_times], rate, 0.1)
+    load = seen.load()
+    assert load.operations == count // 2
+    assert load.errors == count - count // 2
+
+
+async def test_a_load_without_answers_fails_with_the_last_error(clock: MockClock) -> None:
+    async def fail() -> None:
+        await trio.sleep(0.01)
+        raise Unavailable("no node is in reach")
+
+    seen = await drive([fail], None, 0.05)
+    with pytest.raises(LoadFailed, match=r"no call was answered, and .*no node is in reach"):
+        seen.load()
+
+
+@pytest.mark.parametrize("rate", [None, 50.0])
+async def test_calls_under_way_at_the_end_are_waited_for(rate: float | None, clock: MockClock) -> None:
+    seen = await drive([linger], rate, 0.01)
+    assert len(seen.latencies) == 1
+    assert seen.seconds >= 0.3
+
+
+async def test_an_alarm_fires_in_time_and_can_be_set_again() -> None:
+    alarm = Alarm()
+    try:
+        for _ in range(3):
+            while not alarm.set(moment := time.perf_counter() + 0.0123):
+                assert time.perf_counter() >= moment - 1e-9, "only a stall lets the moment pass"
+            with trio.fail_after(GUARD_S):
+                await trio.lowlevel.wait_readable(alarm.fileno())
+            assert time.perf_counter() >= moment
+            alarm.clear()
+        assert not alarm.set(time.perf_counter() - 0.001), "what has passed is not waited for"
+    finally:
+        alarm.close()

@@ -1,0 +1,14 @@
+"""An administrator gets a large answer at every node, not only at the leader."""
+
+from tests.unit.shards.engine.balancing.test_balancer import Administered
+
+
+def test_every_node_lists_more_users_than_one_message_holds():
+    engines = Administered(3)
+    engines.ask(1, "upgrade")
+    names = [f"{number:03}" + "u" * 497 for number in range(280)]
+    for name in names:
+        engines.ask(1, "user-set", name, [])
+    answers = [engines.ask(node, "access") for node in (1, 2, 3)]
+    assert answers[0] == answers[1] == answers[2]
+    assert all(name in str(answers[0]) for name in names[::20])

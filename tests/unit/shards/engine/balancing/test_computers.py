@@ -1,0 +1,168 @@
+"""Nodes that share a computer never get two voters of a group, and come and go together."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.router.shardmap import ShardMap
+from quorate.shards.engine.balancing.planner import place_new_group, plan
+from quorate.shards.engine.balancing.preview import carried_out
+from quorate.shards.engine.balancing.rules import Rules
+from quorate.shards.engine.balancing.steps import Limits, Observations
+from quorate.shards.replica.system.hosts import computer_of, process_name
+from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
+from tests.helpers.chance import TIMES
+from tests.unit.shards.engine.balancing.test_balancing import (
+    CALM,
+    MANY,
+    apart,
+    become,
+    counts,
+    founded,
+    joined,
+)
+
+
+def names(state):
+    return {node: info.name for node, info in state.shard_map.nodes.items()}
+
+
+def nodes_of(state, computer):
+    return [node for node, name in names(state).items() if computer_of(name) == computer]
+
+
+def with_processes(state, computer, count):
+    for number in range(len(nodes_of(state, computer)) + 1, count + 1):
+        state = joined(state, 1)
+        old, node = state.shard_map, max(state.members)
+        nodes = {**old.nodes, node: old.nodes[node]._replace(name=process_name(computer, number))}
+        state = state._replace(
+            shard_map=ShardMap(old.version, old.cluster_id, old.salt, nodes, {}, old.owners, old.epochs)
+        )
+    return state
+
+
+def of_computers(count, processes, groups, **options):
+    state = founded(count, groups, min(3, count), **options)
+    for number in range(1, count + 1):
+        state = with_processes(state, f"n{number}", processes)
+    return state
+
+
+def voters(state, placed):
+    named = names(state)
+    return [computer_of(named[one.node]) for one in placed if one.role == ReplicaRole.VOTER]
+
+
+def settled(state, seen=CALM, limits=MANY):
+    """Carries out all plans, and checks each step."""
+    for _ in range(2000):
+        steps = plan(state, seen, limits)
+        if not steps:
+            return state
+        for step in steps:
+            computers = voters(state, step.placed)
+            assert len(set(computers)) == len(computers), step.reason
+        state = carried_out(state, steps)
+    raise AssertionError(f"never settles: {steps[0].reason}")
+
+
+def broken(state):
+    rules = Rules(state)
+    return {
+        rules.broken(group, [one.node for one in placed if one.role == ReplicaRole.VOTER])
+        for group, placed in state.placements.items()
+    } - {""}
+
+
+def scattered(chance):
+    """A cluster whose voters are anywhere."""
+    state = founded(count := chance.randint(1, 6), 6, min(3, count))
+    for number in range(1, count + 1):
+        state = with_processes(state, f"n{number}", chance.randint(1, 3))
+    zones, nodes = "abc"[: chance.randint(1, 3)], list(state.members)
+    members = {
+        node: one._replace(labels=(("zone", chance.choice(zones)),)) for node, one in state.members.items()
+    }
+    ids, placements = iter(range(1000, 2000)), {}
+    for group in state.placements:
+        voting = chance.sample(nodes, chance.randint(1, min(5, len(nodes))))
+        placements[group] = tuple(
+            PlacedReplica(next(ids), node, ReplicaRole.VOTER if node in voting else ReplicaRole.LEARNER)
+            for node in (nodes if group == SYSTEM_GROUP else voting)
+        )
+    return state._replace(members=members, placements=placements, next_replica=2000)
+
+
+def test_the_balancer_repairs_every_broken_rule_however_it_arose():
+    seen = set()
+    for seed in range(150 * TIMES):
+        state = scattered(random.Random(seed))
+        seen |= broken(state)
+        for _ in range(100):
+            state = carried_out(state, steps := plan(state, CALM, MANY))
+            if not steps:
+                break
+        assert (steps, broken(state)) == ([], set()), seed
+    assert seen == {"hosts", "copies", "zones"}
+
+
+def leaders_by_computer(state):
+    found = Counter()
+    for node, count in counts(state, leaders=True).items():
+        found[computer_of(names(state)[node])] += count
+    return found
+
+
+@pytest.mark.parametrize(("count", "processes", "groups"), [(1, 4, 16), (3, 4, 16), (3, 6, 36), (5, 2, 20)])
+def test_computers_share_leaders_evenly_and_so_do_their_processes(count, processes, groups):
+    state = settled(of_computers(count, processes, groups))
+    assert {len(placed) for group, placed in state.placements.items() if group} == {min(3, count)}
+    assert apart(counts(state)) <= 1
+    assert apart(leaders_by_computer(state)) <= 1
+    assert apart(counts(state, leaders=True)) <= 1
+    assert sorted(voters(state, state.placements[SYSTEM_GROUP])) == [f"n{n + 1}" for n in range(count)]
+    for nodes in place_new_group(state, CALM, 8):
+        assert len({computer_of(names(state)[node]) for node in nodes}) == len(nodes) == min(3, count)
+
+
+def test_a_spare_takes_over_from_a_whole_computer_and_not_from_one_process():
+    state = joined(settled(of_computers(3, 3, 12)), 2, state=NodeState.SPARE)
+    lost = nodes_of(state, "n2")
+    assert plan(state, Observations(dict.fromkeys(lost[:2], 300.0), None, {}), MANY) == []
+    state = settled(state, Observations(dict.fromkeys(lost, 300.0), None, {}))
+    assert not nodes_of(state, "n2")
+    assert [member.state for member in state.members.values()].count(NodeState.SPARE) == 1
+    assert {len(voters(state, placed)) for placed in state.placements.values()} == {3}
+
+
+def test_a_process_that_joins_as_its_computer_leaves_goes_with_it():
+    state = become(with_processes(founded(4, 8), "n4", 2), 4, state=NodeState.LEAVING)
+    assert set(settled(state).members) == {1, 2, 3}
+
+
+@pytest.mark.parametrize("seed", range(10 * TIMES))
+def test_no_series_of_changes_gives_a_computer_two_voters_or_a_group_too_few(seed):
+    dice = random.Random(seed)
+    state = of_computers(3, dice.randint(1, 4), 12, zones=dice.choice((0, 3)), together=dice.random() < 0.2)
+    for _ in range(8):
+        computers = sorted({computer_of(name) for name in names(state).values()})
+        computer = dice.choice(computers)
+        own, change, away = nodes_of(state, computer), dice.randrange(5), {}
+        if change == 0:
+            state = joined(state, 1)
+        elif change == 1 and names(state)[own[-1]] == process_name(computer, len(own)):
+            state = with_processes(state, computer, len(own) + dice.randint(1, 3))
+        elif change == 2 and len(own) > 1:
+            state = become(state, own[-1], state=dice.choice((NodeState.LEAVING, NodeState.LOST)))
+        elif change > 2 and len(computers) > 3:
+            for node in own:
+                state = become(state, node, state=NodeState.LEAVING if change == 3 else NodeState.LOST)
+            if change == 4:
+                away, state = {NodeId(node): 10.0 for node in own}, joined(state, 1)
+        state = settled(state, Observations(away, None, {}), Limits() if dice.random() < 0.5 else MANY)
+        assert {member.state for member in state.members.values()} == {NodeState.ACTIVE}
+        for group, placed in state.placements.items():
+            assert len(voters(state, placed)) in ((3,) if group else (3, 4, 5))

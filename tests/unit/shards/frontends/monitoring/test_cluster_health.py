@@ -1,0 +1,368 @@
+"""Whether the cluster is healthy, as ``quorate status`` and the dashboard tell it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pytest
+
+from quorate.ops.cli.exits import UNAVAILABLE, Failure
+from quorate.ops.commands.cluster.condition import Condition, title
+from quorate.ops.commands.cluster.status import check_leaders, check_replicas
+from quorate.primitives.errors import Unavailable
+from quorate.shards.frontends.monitoring.dashboard.health import Reason, reasons
+from quorate.shards.frontends.monitoring.dashboard.overview import Overview
+
+NODES = [
+    {"node": node, "name": f"n{node}", "client": f"n{node}:1", "connected": node < 3} for node in range(1, 6)
+]
+
+
+def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
+    """What a node says that has these replicas: group, role and known leader."""
+    rows = [
+        {
+            "group": group, "role": role, "leader": leader, "term": 1, "commit": 1, "applied": 1,
+            "first": 1, "sessions": 0, "slots": 0,
+        } for group, role, leader in groups
+    ]
+    return {
+        "status": {"cluster": "c", "map_version": 1, "groups": rows}, "waiting": [],
+        "journal": {"seconds": [], "events": [], "slow": []},
+    }
+
+
+def overview(answers: Mapping[int, Any], replicas: Mapping[int, Sequence[int]]) -> Overview:
+    found = Overview("n1")
+    found.take(0, NODES, {1, 2}, answers, None, [], replicas)
+    return found
+
+
+def test_a_group_that_only_other_nodes_have_counts_as_leaderless() -> None:
+    """Group 7 has a majority on lost nodes, and group 8 all its replicas."""
+    answers = {1: answer((0, "leader", 1)), 2: answer((0, "follower", 1), (7, "candidate", None))}
+    found = overview(answers, {0: (1, 2, 3, 4, 5), 7: (2, 3, 4), 8: (3, 4, 5)})
+    assert found.led == {0: True, 7: False, 8: False}
+    bad = [reason["text"] for reason in found.sections["health"] if reason["weight"] == "bad"]
+    assert "2 groups (7, 8) have no leader." in bad
+
+
+@pytest.mark.parametrize(("name", "is_named"), [("n2.3", False), ("rack.3", True)])
+def test_a_node_whose_name_was_taken_is_never_to_be_started_again(name: str, is_named: bool) -> None:
+    """Group 0 has no leader that could tell which nodes are lost."""
+    found = Overview("n1")
+    nodes = [*NODES[:2], {**NODES[2], "name": name}, NODES[3]]
+    found.take(0, nodes, {1, 2}, {1: answer((0, "follower", None))}, None, [], {0: (1, 3, 4)})
+    (away,) = [one["text"] for one in found.sections["health"] if "not responding" in one["text"]]
+    assert (name in away, "n4" in away) == (is_named, True)
+
+
+def test_a_leader_that_is_slow_to_answer_still_leads() -> None:
+    found = overview({1: answer((3, "follower", 2))}, {3: (1, 2), 4: (2, 3)})
+    assert found.led == {3: True, 4: True}
+
+
+@pytest.mark.parametrize("asked", [1, 3])
+def test_a_cut_link_is_named_at_every_node_and_no_node_may_stop_or_be_replaced(asked: int) -> None:
+    connected = {1: {1, 3}, 2: {2, 3}, 3: {1, 2, 3}}
+    answers = {node: answer((1, "leader" if node == 3 else "follower", 3)) for node in connected[asked]}
+    for node, one in answers.items():
+        one["status"]["nodes"] = [{"node": peer, "connected": peer in connected[node]} for peer in connected]
+    found = Overview(f"n{asked}")
+    found.take(0, NODES[:3], connected[asked], answers, None, [], {1: (1, 2, 3)})
+    assert found.incomplete == [1]
+    (reason,) = [one for one in found.sections["health"] if one["weight"] == "warning"]
+    assert {"n1", "n2", "both", "up"} <= set(reason["text"].split())
+    assert "replace" not in reason["more"]
+
+
+def test_another_node_may_stop_only_while_every_replica_is_up_and_has_caught_up() -> None:
+    """Group 2 has a replica that is behind, group 3 one on a silent node, and group 4 one that is missing."""
+    ahead, behind = answer((1, "leader", 1), (2, "leader", 1)), answer((1, "follower", 1), (2, "follower", 1))
+    ahead["status"]["groups"][1].update(commit=5000, applied=5000)
+    found = overview({1: ahead, 2: behind}, {1: (1, 2), 2: (1, 2), 3: (1, 3), 4: (1, 2)})
+    assert found.incomplete == [2, 3, 4]
+    check_replicas({"led": {"incomplete": []}})
+    with pytest.raises(Failure, match="behind in group 2, 3") as failure:
+        check_replicas({"led": {"incomplete": [2, 3]}})
+    assert failure.value.code == UNAVAILABLE
+
+
+def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
+    """The first release tells no level, and does not know the question."""
+    nodes = [{**node, "level": {1: 5, 2: 1, 3: None}.get(node["node"])} for node in NODES[:3]]
+    found = Overview("n1")
+    found.take(0, nodes, {1, 2}, {1: answer((0, "leader", 1))}, None, [], {0: (1, 2, 3)})
+    health = {reason["text"]: reason["weight"] for reason in found.sections["health"]}
+    assert health == {"n2 runs an older release.": "info", "n3 is not responding.": "warning"}
+
+
+def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
+    cluster = {
+        "nodes": [], "moves": [], "paused": False, "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 0,
+    }
+    for levels, level, is_named in (((5, 5), 4, True), ((5, 5), 5, False), ((5, 4), 4, False)):
+        nodes = [{**node, "level": known} for node, known in zip(NODES, levels, strict=False)]
+        found = Overview("n1")
+        answers = {1: answer((0, "leader", 1)), 2: answer((0, "follower", 1))}
+        found.take(0, nodes, {1, 2}, answers, {**cluster, "level": level}, [], {0: (1, 2)})
+        texts = [reason["more"] for reason in found.sections["health"]]
+        assert any(text.startswith("`quorate cluster upgrade` switches") for text in texts) == is_named
+
+
+def test_status_fails_if_any_group_of_the_cluster_has_no_leader() -> None:
+    """Whichever node answers."""
+    status = {"ready": True, "nodes": NODES, "health": [], "led": {"groups": 9, "leaderless": [7, 8]}}
+    with pytest.raises(Failure, match="no leader in group 7, 8") as failure:
+        check_leaders(status)
+    assert failure.value.code == UNAVAILABLE
+    assert title(status).endswith("2 of 5 nodes up, 7 of 9 groups with a leader.")
+    check_leaders({**status, "led": {"groups": 9, "leaderless": []}})
+
+
+def test_status_says_why_it_fails_if_only_the_node_that_answers_knows_no_leader() -> None:
+    with pytest.raises(Failure, match="node 2 is not ready") as failure:
+        check_leaders({"node": 2, "ready": False, "led": {"groups": 9, "leaderless": []}})
+    assert failure.value.code == UNAVAILABLE
+
+
+def test_a_status_that_fails_does_not_call_the_cluster_healthy() -> None:
+    unready = answer((0, "follower", 2))
+    unready["status"]["ready"] = False
+    found = Overview("n1")
+    found.take(0, NODES[:2], {1, 2}, {1: unready, 2: answer((0, "leader", 2))}, None, [], {0: (1, 2)})
+    assert [one["text"] for one in found.sections["health"]] == ["The node that answers is not ready."]
+
+
+@pytest.mark.parametrize(("told", "weight", "may_stop"), [
+    ({"misplaced": {"hosts": [1]}}, "warning", False), ({"misplaced": {"copies": [1]}}, "warning", False),
+    ({"misplaced": {"zones": [1]}}, "warning", True), ({"changing": [1]}, "info", False),
+])
+def test_a_group_that_is_not_in_place_is_named(told, weight, may_stop) -> None:
+    leader = answer((1, "leader", 2))
+    leader["status"].update(told)
+    found = Overview("n1")
+    found.take(0, NODES[:2], {1, 2}, {1: answer((1, "follower", 2)), 2: leader}, None, [], {1: (1, 2)})
+    [reason] = found.sections["health"]
+    assert (reason["weight"], reason["text"][:8], not found.incomplete) == (weight, "Group 1:", may_stop)
+
+
+@pytest.mark.parametrize(("reached", "is_stuck"), [(9, True), (10, False)])
+def test_a_replica_must_reach_what_was_committed_a_while_ago(reached, is_stuck) -> None:
+    found = Overview("n1")
+    for now_s, commit, applied in ((0, 10, 5), (3, 20, reached)):
+        leader, follower = answer((1, "leader", 1)), answer((1, "follower", 1))
+        leader["status"]["groups"][0].update(commit=commit, applied=commit)
+        follower["status"]["groups"][0].update(commit=applied, applied=applied)
+        found.take(now_s, NODES[:2], {1, 2}, {1: leader, 2: follower}, None, [], {1: (1, 2)})
+    assert found.incomplete == found.progress.unproven == [1] * is_stuck
+    assert [one["text"] for one in found.sections["health"]] == ["n2 is not catching up: group 1."] * is_stuck
+
+
+def test_no_node_may_stop_while_another_has_a_full_disk() -> None:
+    full = {**answer((1, "follower", 1)), "problems": [["disk", "it is full"]]}
+    assert overview({1: answer((1, "leader", 1)), 2: full}, {1: (1, 2)}).incomplete == [1]
+
+
+def test_no_replacement_is_advised_for_a_node_that_a_group_needs_for_its_majority() -> None:
+    for leader, word in ((1, "member replace n3"), (None, "old data")):
+        found = overview({node: answer((1, "follower", leader)) for node in (1, 2)}, {1: (1, 3, 4)})
+        [advice] = [one["more"] for one in found.sections["health"] if "not responding" in one["text"]]
+        assert (word in advice, "replace " in advice) == (True, bool(leader))
+
+
+NODE: dict[str, Any] = {
+    "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "disk": None, "connections": 1,
+    "connections_max": 100,
+}
+
+
+def shown(reasons_: Sequence[Reason]) -> list[tuple[str, str]]:
+    return [(reason.weight, f"{reason.text} {reason.more}".rstrip()) for reason in reasons_]
+
+
+@pytest.mark.parametrize(("zone", "count"), [(None, 0), ("east", 0), ("west", 1)])
+def test_a_preferred_zone_without_nodes_is_named(zone, count) -> None:
+    cluster = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 1, "nodes": [{**NODE, "labels": {"zone": "east"}}], "leader_zone": zone,
+    }
+    found = shown(reasons("n1", [NODE], [], [], cluster, 0))
+    assert [text[:27] for _, text in found] == ["No node is in the zone west"] * count
+
+
+@pytest.mark.parametrize(("zones", "named"), [("ab", []), ("  ", []), ("a ", ["n2 has no zone"])])
+def test_a_computer_without_a_zone_is_named_if_others_have_one(zones, named) -> None:
+    nodes = [
+        {**NODE, "name": name, "labels": {"zone": zone} if zone.strip() else {}}
+        for name, zone in zip(("n1", "n2", "n1+2"), zones + " ", strict=True)
+    ]
+    cluster = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 1, "nodes": nodes,
+    }
+    assert [text[:14] for _, text in shown(reasons("n1", [NODE], [], [], cluster, 0))] == named
+
+
+def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
+    why = "cannot reach n2 at 10.0.0.2:7500: its certificate has expired"
+    nodes = [{**NODE, "unreachable": {"n2": why}}, {**NODE, "name": "n2", "up": False}]
+    [(weight, text)] = shown(reasons("n1", nodes, [], [], None, 0))
+    assert weight == "warning"
+    assert text.startswith(
+        "n2 is not responding. Cannot reach n2 at 10.0.0.2:7500: its certificate has expired. "
+    )
+
+
+def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
+    nodes = [
+        NODE, {**NODE, "name": "n2", "unreachable": {"n3": "cannot reach n3: no answer"}},
+        {**NODE, "name": "n3", "unreachable": {"n2": "no answer"}},
+    ]
+    text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
+    text += " Repair the network between them, and stop no node until then."
+    assert shown(reasons("n1", nodes, [], [], None, 0)) == [("warning", text)]
+
+
+def test_warnings_of_a_node_are_passed_on() -> None:
+    nodes = [{**NODE, "warnings": ["its audit log cannot be written"]}]
+    assert shown(reasons("n1", nodes, [], [], None, 0)) == [
+        ("warning", "n1: its audit log cannot be written.")
+    ]
+
+
+def test_a_failed_backup_needs_attention() -> None:
+    error = "quorate: cannot save /b: no space left on device"
+    backup = {"node": "n2", "error": error, "saved": 1e9, "ended": 2e9}
+    [(weight, text)] = shown(reasons("n1", [NODE], [], [], None, 0, {"backup": backup}))
+    assert weight == "warning"
+    assert "failed on n2: cannot save /b: no space left on device. " in text
+    assert "2001-09-09 01:46 UTC" in text
+    assert not reasons("n1", [NODE], [], [], None, 0, {"backup": {**backup, "error": None}})
+
+
+def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
+    backup = {"node": "n1", "error": "no space left on device", "saved": None, "ended": 2e9}
+    one = answer((0, "leader", 1))
+    one["status"]["backup"] = backup
+    for is_scheduled in (True, False):
+        found = overview({1: {**one, "saves_backups": is_scheduled}}, {}).sections["health"]
+        assert any("backup" in reason["text"] for reason in found) == is_scheduled
+
+
+def test_a_namespace_that_reached_its_quota_is_named() -> None:
+    found = shown(reasons("n1", [NODE], [], [], None, 0, {"full": {"shop": ["waiting_calls"]}}))
+    assert [text.split(". ")[0] for _, text in found] == [
+        "The namespace 'shop' has reached its quota of waiting calls"
+    ]
+
+
+def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place() -> None:
+    members = [
+        {"name": f"n{node}", "state": state, "replicas": 16, "connected": state != "lost"}
+        for node, state in enumerate(("active", "lost", "active"), start=1)
+    ]
+    cluster: dict[str, Any] = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 3, "nodes": members,
+    }
+    [(weight, text)] = shown(reasons("n1", [NODE], [], [], cluster, 0))
+    assert (weight, text.split(".")[0]) == ("warning", "n2 is lost, and no node has taken its place")
+    renamed = [members[0], {**members[1], "name": "n2.2", "node": 2}, {**members[2], "name": "n2"}]
+    [(weight, text)] = shown(reasons("n1", [NODE], [], [], {**cluster, "nodes": renamed}, 0))
+    assert (weight, "`quorate member add`" in text) == ("warning", True)
+    joined: list[dict[str, Any]] = [*members, {"name": "n4", "state": "active", "replicas": 0}]
+    assert not reasons("n1", [NODE], [], [], {**cluster, "nodes": joined}, 0)
+    stuck = shown(reasons("n1", [NODE], [], [3], {**cluster, "nodes": joined}, 0))
+    assert [text.split(",")[0] for weight, text in stuck if weight == "warning"] == ["n2 is marked as lost"]
+
+
+def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
+    cluster: dict[str, Any] = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 3,
+    }
+    cluster["nodes"] = [{"name": "n1", "state": "active", "replicas": 16, "connected": True}]
+    for left, expected in ((2, [("warning", "Each group has only 1 of 3 copies")]), (0, [])):
+        found = shown(reasons("n1", [NODE], [], [], {**cluster, "nodes_left": left}, 0))
+        assert [(weight, text.split(".")[0]) for weight, text in found] == expected
+
+
+def slow_call(second: int, node: str, **parts: float) -> dict[str, Any]:
+    return {
+        "at": second + 0.5, "node": node, "calls": 4, "operation": "map put", "group": 1,
+        "total_ms": sum(parts.values()), **parts,
+    }
+
+
+def test_a_node_that_answers_slowly_is_named_with_the_cause() -> None:
+    slow = [slow_call(second, "n1", queue_ms=1, sync_ms=800, replication_ms=2) for second in range(3)]
+    slow += [slow_call(second, "n2", queue_ms=1, sync_ms=2, replication_ms=900) for second in range(4)]
+    assert [text.split(". ")[0] for _, text in shown(reasons("n1", [NODE], [], [], None, 0, slow=slow))] == [
+        "The disk of n1 is slow: 12 slow calls in the last minute",
+        "Groups led by n2 are waiting for their followers: 16 slow calls in the last minute",
+    ]
+
+
+def test_neither_a_pause_nor_long_operations_nor_a_low_limit_make_a_node_slow() -> None:
+    slow = [slow_call(1, "n1", sync_ms=800) for _ in range(9)]
+    slow += [slow_call(second, "n1", wait_ms=1, read_ms=900) for second in range(9)]
+    slow += [slow_call(second, "n2", sync_ms=200) for second in range(9)]  # Of a node with --slow-ms 100.
+    assert not reasons("n1", [NODE], [], [], None, 0, slow=slow)
+
+
+@pytest.mark.parametrize(("election_s", "count"), [(0.5, 2), (6, 0)])
+def test_round_trips_that_fit_the_election_timeout_are_not_slow(election_s, count) -> None:
+    cluster = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 1, "nodes": [NODE], "election_s": election_s,
+    }
+    slow = [slow_call(second, "n1", wait_ms=1200, read_ms=1) for second in range(3)]
+    slow += [slow_call(second, "n2", sync_ms=1, replication_ms=1200) for second in range(3)]
+    found = shown(reasons("n1", [NODE], [], [], cluster, 0, slow=slow))
+    assert ["are waiting for" in text for _, text in found] == [True] * count
+
+
+def test_a_node_that_was_slow_is_healthy_again_after_a_minute() -> None:
+    one = answer((0, "leader", 1))
+    for second in range(4):
+        line = {"ms_ago": 1000 * second, "kind": "slow", **slow_call(0, "", sync_ms=900)}
+        del line["at"], line["node"]  # The overview knows whose answer it is.
+        one["journal"]["slow"].append(line)
+    found = Overview("n1")
+    for now_s, is_slow in ((100, True), (150, True), (161, False)):
+        health = found.take(now_s, NODES, {1}, {1: one}, None, [], {})["health"]
+        assert any("The disk of n1 is slow" in reason["text"] for reason in health) == is_slow
+        one = answer((0, "leader", 1))
+
+
+def test_a_replica_that_lacks_few_entries_is_behind_if_another_one_has_cut_them() -> None:
+    ahead, behind = answer((1, "leader", 1)), answer((1, "follower", 1))
+    ahead["status"]["groups"][0].update(commit=400, applied=400, first=390)
+    for applied, incomplete in ((40, [1]), (389, [])):
+        behind["status"]["groups"][0].update(commit=applied, applied=applied)
+        assert overview({1: ahead, 2: behind}, {1: (1, 2)}).incomplete == incomplete
+
+
+async def test_a_node_whose_link_is_full_of_a_snapshot_is_still_named_as_catching_up() -> None:
+    """It does not answer through the sender, so the command asks it directly."""
+    class Sender:
+        async def admin(self, operation, *arguments):
+            if (operation, *arguments[:1]) != ("observe", 1):
+                raise Unavailable("no answer")
+            found = answer((9, "leader", 1))
+            return {**found, "journal": {**found["journal"], "boot": "b", "last": 0}}
+
+        async def shard_map(self):
+            raise Unavailable("no answer")
+
+    async def ask_directly(nodes):
+        status = answer((9, "follower", 1))["status"]
+        status["groups"][0]["snapshots"] = [{"from": 1, "index": 7, "parts": 2}]
+        return {2: status}
+
+    status = {"node": 1, "ready": True, "cluster": "c", "nodes": NODES[:2]}
+    found = await Condition(Sender(), ask_directly).ask(status, 1)
+    assert [reason["text"] for reason in found["health"]] == ["n2: catching up in group 9."]

@@ -1,0 +1,117 @@
+"""What a node does beside serving, on simulated clocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+import quorate
+from quorate.ops.nodes import issuing
+from quorate.ops.nodes.issuing import create_ca, create_node
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.tls.certificates import Credentials
+from quorate.shards.frontends.monitoring.measured import CertificateNews
+from quorate.shards.node.maintenance import HAND_OVER_PATIENCE_S, follow_files, watch_space
+from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.runtime.process.certificate import NodeCertificateCheck
+from tests.helpers.by_snapshot import Engines
+
+
+async def test_clients_wait_for_another_node_only_if_one_could_take_over_from_a_full_one(
+    autojump_clock: trio.testing.MockClock
+) -> None:
+    engines = Engines()
+    engines.run(8000)
+    engine = engines.up[NodeId(1)]
+    shortage = Shortage.LOW
+    space: Any = SimpleNamespace(check=lambda former: shortage, free=0, reserve=1 << 20, must_keep=False)
+    waker: Any = SimpleNamespace(wake=lambda: None)
+
+    async def is_full_after(seconds: float) -> bool:
+        with trio.move_on_after(seconds):
+            await watch_space(space, engine, waker)
+        return engine.disk.is_full
+
+    assert not await is_full_after(1)
+    assert await is_full_after(HAND_OVER_PATIENCE_S + 1)
+    engine.disk.is_full = False
+    engines.crash(2)
+    engines.crash(3)
+    engines.run(20)
+    assert await is_full_after(0.1)
+    # The node may soon have made enough room for what frees space.
+    shortage = Shortage.SEVERE
+    assert not await is_full_after(0.1)
+
+
+def expired(folder: Path) -> None:
+    create_node(folder, "n1", (), 0, force=True)
+
+
+def not_yet_valid(folder: Path) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(issuing, "_BACKDATED", -timedelta(hours=1))
+        create_node(folder, "n1", (), 1, force=True)
+
+
+def of_another_ca(folder: Path) -> None:
+    create_ca(folder / "other", 1)
+    create_node(folder / "other", "n1", (), 1)
+    for name in ("n1.crt", "n1.key"):
+        (folder / "other" / name).replace(folder / name)
+
+
+@pytest.mark.parametrize(
+    ("spoil", "reason"),
+    [
+        (expired, "its certificate has expired"),
+        (not_yet_valid, "its certificate is not valid yet"),
+        (of_another_ca, "its certificate is not signed by the given CA"),
+    ],
+)
+async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
+    tmp_path: Path, spoil: Callable[[Path], None], reason: str, autojump_clock: trio.testing.MockClock,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    create_ca(tmp_path, 100)
+    create_node(tmp_path, "n1", (), 50)
+    files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    credentials = Credentials(files, check=NodeCertificateCheck())
+    first, news = credentials.accepting, CertificateNews([], {})
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(follow_files, credentials, ["localhost"], [], news)
+        await trio.sleep(5)
+        assert (news.warnings, news.is_refused) == ([], False)
+        ends = dict(news.first_ends)
+
+        spoil(tmp_path)
+        await trio.sleep(5)
+        (warning,) = news.warnings
+        assert warning.startswith("new certificate files are not used, the former ones stay in use: ")
+        assert f"{files.cert}: {reason}" in warning
+        assert capsys.readouterr().err.count(warning) == 1
+        assert credentials.accepting is first
+        assert (news.is_refused, news.first_ends) == (True, ends)
+
+        create_node(tmp_path, "n1", (), 50, force=True)
+        await trio.sleep(5)
+        assert credentials.accepting is not first
+        assert (news.warnings, news.is_refused) == ([], False)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_node_that_has_no_certificate_that_works_takes_any(tmp_path: Path) -> None:
+    """So a list of revoked certificates takes effect, too, while the node's own one has expired."""
+    create_ca(tmp_path, 1)
+    expired(tmp_path)
+    files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    credentials = Credentials(files, check=NodeCertificateCheck())
+    expired(tmp_path)
+    assert credentials.refresh()

@@ -1,0 +1,165 @@
+"""Requests that wait for a group are answered exactly once, and never with more than is known."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.records import (
+    Register,
+    decode_answer,
+    encode_answer,
+    encode_entry,
+    encode_register,
+)
+from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Role, Term
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, decode_control
+from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.linearizable_reads import LeaseCheck
+from quorate.shards.replica.interfaces.effects import Effects
+from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
+from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredReplica
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
+from tests.helpers.local_group import MemoryRows
+
+GROUP, NODE, SESSION_ID = GroupId(1), NodeId(1), b"s" * 16
+REGISTER = Register(SESSION_ID, 1, 1000)
+
+
+class Led:
+    """A group's driver with a replica that leads term 3 and does nothing by itself."""
+
+    def __init__(self) -> None:
+        replica: Any = SimpleNamespace(
+            role=Role.LEADER, term=3, leader=1, commit=0, applied_to=lambda index: None
+        )
+        store: Any = SimpleNamespace(
+            log=lambda group: SimpleNamespace(last_index=lambda: Index(0)),
+            log_times=LogTimes(MemoryNotes(), b""),
+        )
+        applier = Applier(GROUP, MemoryRows(), machines())
+        applier.initialize([0, 1, 2])
+        members = Membership(incoming=(ReplicaId(1),))
+        stored = StoredReplica(ReplicaIdentity(GROUP, ReplicaId(1)), members, HardState(), Index(0), 1)
+        self.driver = GroupDriver(NODE, stored, replica, applier, store, {ReplicaId(1): NODE})
+        self.out = Outbox(NODE, 64)
+
+    def commit(self, index: int, term: int, *, proposed_in: int) -> tuple[int, int]:
+        """Commits a registration of ``term`` at an index where one was proposed in ``proposed_in``. Returns
+        the code and revision of the answer."""
+        data = encode_register(REGISTER)
+        origin = Origin(NODE, 5, index)
+        proposed = ProposedEntry(Term(proposed_in), (REGISTER,), (origin,))
+        self.driver.applying.waiters.add(Index(index), proposed)
+        entry = Entry(Term(term), Index(index), EntryKind.NORMAL, encode_entry(0, [data]))
+        self.driver.applying.take([entry])
+        self.driver.apply(0, self.out, 1 << 20)
+        [frame] = self.out.take().clients[5]
+        [(request, answer)] = decode_answers(frame[HEADER_BYTES:])
+        assert request == index
+        code, revision, _ = decode_answer(answer)
+        return code, revision
+
+    def keepalive(self, number: int, **asked: int) -> list[list[Any]]:
+        """The sessions that a keepalive's reply confirms, those it reports gone, and those whose slots are on
+        the move."""
+        self.driver.reads._serve_confirm(LeaseCheck(NODE, 5, 77, SESSION_ID, number, **asked), self.out)
+        frames = self.out.take().clients.get(5, [])
+        parts: list[list[Any]] = [[], []]
+        for frame in frames:
+            assert frame[4] == FrameKind.KEEPALIVE_REPLY
+            [keepalive, *lists], _ = decode_control(frame[HEADER_BYTES:])
+            assert keepalive == 77
+            parts += [[]] * (len(lists) - len(parts))
+            parts = [part + more for part, more in zip(parts, lists, strict=True)]
+        return parts
+
+
+@pytest.mark.interpreted
+def test_a_request_whose_entry_was_replaced_is_answered_as_lost() -> None:
+    led = Led()
+    assert led.commit(1, 3, proposed_in=3) == (Code.OK, 1)
+    assert led.commit(2, 3, proposed_in=2) == (Code.LOST, 0)
+
+
+@pytest.mark.interpreted
+def test_a_lease_is_not_confirmed_after_its_expiry_was_proposed() -> None:
+    led = Led()
+    led.driver.leases.elected(0, [])
+    _, number = led.commit(1, 3, proposed_in=3)
+    assert led.keepalive(number) == [[[GROUP, number, 1]], []]
+    assert led.driver.leases.expired(999) == []
+    assert led.driver.leases.expired(1000) == [number]
+    assert led.keepalive(number) == [[], []]
+
+
+@pytest.mark.interpreted
+def test_a_keepalive_for_an_unknown_session_reports_it_gone() -> None:
+    led = Led()
+    assert led.keepalive(9) == [[], [[GROUP, 9]]]
+
+
+@pytest.mark.interpreted
+def test_a_keepalive_with_slots_is_answered_with_slots() -> None:
+    led = Led()
+    _, number = led.commit(1, 3, proposed_in=3)
+    assert led.keepalive(number, map_version=1) == [[[GROUP, number, 1, GROUP_SLOT]], []]
+    assert led.keepalive(9, map_version=1) == [[], [[GROUP, 9, GROUP_SLOT]]]
+    assert led.keepalive(number, slot=5, map_version=1) == [[], [], [[GROUP, number, 5]]], "not its slot"
+
+
+@pytest.mark.interpreted
+def test_an_empty_record_is_refused() -> None:
+    led = Led()
+    led.driver.intake.submit(Origin(NODE, 5, 9), b"", led.out)
+    [frame] = led.out.take().clients[5]
+    [(request, answer)] = decode_answers(frame[HEADER_BYTES:])
+    assert (request, decode_answer(answer).code) == (9, Code.BAD_REQUEST)
+
+
+@pytest.mark.interpreted
+def test_many_answers_leave_between_entries_each_once() -> None:
+    led = Led()
+    led.out = Outbox(NODE, 3)
+    early: list[Effects] = []
+    led.out.send = early.append
+    entries = []
+    for index in range(1, 6):  # Two registrations of one session in each of five entries.
+        origins = Origin(NODE, 5, 2 * index), Origin(NODE, 6, 2 * index + 1)
+        led.driver.applying.waiters.add(Index(index), ProposedEntry(Term(3), (REGISTER, REGISTER), origins))
+        data = encode_entry(0, [encode_register(REGISTER)] * 2)
+        entries.append(Entry(Term(3), Index(index), EntryKind.NORMAL, data))
+    led.driver.applying.take(entries)
+    led.driver.apply(0, led.out, 1 << 20)
+    sent = [_requests(effects) for effects in early]
+    assert sent == [[2, 4, 3, 5], [6, 8, 7, 9]]
+    assert _requests(led.out.take()) == [10, 11]
+
+
+def test_answers_wait_for_the_end_of_the_round_without_an_early_sender() -> None:
+    out = Outbox(NODE, 1)
+    out.answer(Origin(NODE, 5, 1), encode_answer(Code.OK, 1))
+    out.answer_early()
+    assert _requests(out.take()) == [1]
+
+
+def _requests(effects: Effects) -> list[int]:
+    assert not effects.peers
+    frames = [frame for given in effects.clients.values() for frame in given]
+    return [request for frame in frames for request, _ in decode_answers(frame[HEADER_BYTES:])]
+
+
+@pytest.mark.interpreted
+def test_a_replica_replaced_by_a_snapshot_asks_for_no_more_rounds() -> None:
+    driver = Led().driver
+    driver.reads.follower.has_left = True
+    assert driver.has_more(0)
+    driver.halt()
+    assert not driver.has_more(0)

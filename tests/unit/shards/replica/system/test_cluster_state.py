@@ -1,0 +1,210 @@
+"""The rules by which group 0 changes the cluster's state: nodes, replicas, groups and moves of slots."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import Answer, decode_answer, encode_entry
+from quorate.raftgroup.types import ReplicaId
+from quorate.router.shardmap import NodeInfo
+from quorate.shards.replica.system.machine import SystemMachine
+from quorate.shards.replica.system.placement import machines_of
+from quorate.shards.replica.system.records import (
+    admit_record,
+    begin_move_record,
+    create_group_record,
+    delete_group_record,
+    end_move_record,
+    forget_record,
+    found_record,
+    level_record,
+    member_record,
+    place_record,
+    setting_record,
+    state_query,
+)
+from quorate.shards.replica.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
+from tests.helpers.local_group import MemoryRows
+
+NODES = [
+    NodeInfo(NodeId(n), f"n{n}", f"127.0.0.1:{7400 + n}", f"127.0.0.1:{7500 + n}", bytes([n]) * 16)
+    for n in range(1, 4)
+]
+NEW = ("n4", "127.0.0.1:7404", "127.0.0.1:7504", b"4" * 16, NodeState.ACTIVE)
+
+
+class Cluster:
+    """Group 0 of a cluster with three nodes and four groups."""
+
+    def __init__(self, level: int = 2) -> None:
+        self.rows = MemoryRows()
+        self.known: ClusterState | None = None
+        machines = machines_of(SYSTEM_GROUP)
+        self.machine = machines[SystemMachine.TYPE]
+        self.applier = Applier(SYSTEM_GROUP, self.rows, machines)
+        self.applier.initialize([])
+        self.apply(found_record(b"c" * 16, b"salt", 4, 3, NODES, together=False, level=level))
+
+    def apply(self, record: bytes) -> Answer:
+        (answer,) = self.applier.apply(encode_entry(0, [record])).answers
+        assert answer is not None
+        return decode_answer(answer)
+
+    def refusal(self, record: bytes) -> str:
+        """The text of a refusal, which must change nothing."""
+        before = self.state
+        answer = self.apply(record)
+        assert answer.code == Code.CONDITION, answer
+        assert self.state == before
+        return answer.result.decode()
+
+    @property
+    def state(self) -> ClusterState:
+        """The state, of which only the changes are read. It must equal the state that is read as a whole."""
+        assert isinstance(self.machine, SystemMachine)
+        self.applier.query(state_query())
+        state, changed = self.machine.state, self.machine.changed
+        self.machine._reader._touched = None
+        self.applier.query(state_query())
+        assert state is not None and state == self.machine.state
+        if self.known is not None and changed is not None:
+            assert {*(self.known.placements.items() ^ state.placements.items())} <= {
+                (group, placed) for known in (self.known, state) for group, placed in known.placements.items()
+                if group in changed
+            }
+        self.known = state
+        return state
+
+
+def test_nothing_new_is_stored_before_the_level_is_raised() -> None:
+    cluster = Cluster(level=1)
+    assert cluster.state.level == 1 and cluster.state.founded_groups == 4
+    cluster.applier.flush(cluster.rows)
+    (facts,) = [row for key, row in cluster.rows.scan(b"", None) if key.endswith(b"facts")]
+    assert len(unpack(facts)) == 6
+    assert "cluster upgrade" in cluster.refusal(admit_record(*NEW))
+    assert cluster.apply(level_record(2)).code == Code.OK
+    assert cluster.state._replace(shard_map=Cluster().state.shard_map) == Cluster().state
+    assert cluster.apply(admit_record(*NEW)).code == Code.OK
+
+
+def test_a_store_is_admitted_once_however_often_it_asks() -> None:
+    cluster = Cluster()
+    first, again = cluster.apply(admit_record(*NEW)), cluster.apply(admit_record(*NEW))
+    assert first.result == again.result
+    node, replica = unpack(first.result)
+    assert (node, replica) == (4, 16)
+    assert cluster.state.placements[SYSTEM_GROUP][-1] == PlacedReplica(replica, node, ReplicaRole.LEARNER)
+    assert cluster.state.shard_map.nodes[NodeId(4)].name == "n4"
+
+
+def test_a_name_is_free_again_only_when_its_node_is_lost() -> None:
+    cluster = Cluster()
+    same_name = admit_record("n2", *NEW[1:])
+    assert "n2 belongs to another node" in cluster.refusal(same_name)
+    cluster.apply(member_record(Member(NodeId(2)), Member(NodeId(2), NodeState.LOST)))
+    assert unpack(cluster.apply(same_name).result)[0] == 4
+    assert sorted(node.name for node in cluster.state.shard_map.nodes.values()) == ["n1", "n2", "n2.2", "n3"]
+
+
+def test_a_node_is_forgotten_only_without_replicas_and_its_id_never_returns() -> None:
+    cluster = Cluster()
+    assert "has a replica of group" in cluster.refusal(forget_record(NodeId(3)))
+    cluster.apply(admit_record(*NEW))
+    placed = cluster.state.placements[SYSTEM_GROUP]
+    cluster.apply(place_record(SYSTEM_GROUP, placed, placed[:-1]))
+    assert cluster.apply(forget_record(NodeId(4))).code == Code.OK
+    assert NodeId(4) not in cluster.state.members
+    assert unpack(cluster.apply(admit_record(*NEW)).result) == [5, 17]
+
+
+def test_a_change_of_replicas_names_the_present_ones() -> None:
+    cluster = Cluster()
+    group = GroupId(1)
+    cluster.apply(admit_record(*NEW))
+    present = cluster.state.placements[group]
+    leaving = present[0]._replace(role=ReplicaRole.LEAVING)
+    wanted = (*present[1:], PlacedReplica(ReplicaId(0), NodeId(4)), leaving)
+    assert cluster.apply(place_record(group, present, wanted)).code == Code.OK
+    placed = cluster.state.placements[group]
+    assert placed == (*present[1:], PlacedReplica(ReplicaId(17), NodeId(4)), leaving)
+    assert cluster.state.founders_of(group) == tuple(one.replica for one in present)
+    assert "have changed meanwhile" in cluster.refusal(place_record(group, present, wanted))
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        ([PlacedReplica(ReplicaId(0), NodeId(9))], "no node 9"),
+        ([PlacedReplica(ReplicaId(0), NodeId(1))] * 2, "two replicas"),
+        ([PlacedReplica(ReplicaId(0), NodeId(1), ReplicaRole.LEARNER)], "no voter"),
+    ],
+)
+def test_a_group_keeps_a_voter_and_one_replica_a_node(wanted: list[PlacedReplica], reason: str) -> None:
+    cluster = Cluster()
+    assert reason in cluster.refusal(place_record(GroupId(1), cluster.state.placements[GroupId(1)], wanted))
+
+
+def test_a_group_is_created_once_and_deleted_only_without_slots() -> None:
+    cluster = Cluster()
+    create = create_group_record(GroupId(5), [NodeId(2), NodeId(3)])
+    assert cluster.apply(create).code == Code.OK
+    assert "next group is 6" in cluster.refusal(create)
+    assert [placed.node for placed in cluster.state.placements[GroupId(5)]] == [2, 3]
+    assert "still owns slots" in cluster.refusal(delete_group_record(GroupId(1)))
+    assert cluster.apply(delete_group_record(GroupId(5))).code == Code.OK
+    assert cluster.apply(create_group_record(GroupId(6), [NodeId(1)])).code == Code.OK
+
+
+def test_slots_change_their_owner_with_a_new_epoch_when_their_move_is_done() -> None:
+    cluster = Cluster()
+    slots = cluster.state.shard_map.slots_of(1)[:3]
+    begin = begin_move_record(1, GroupId(1), GroupId(2), slots)
+    assert cluster.apply(begin).code == Code.OK
+    assert cluster.state.moves[1].slots == tuple(slots)
+    assert "next move is 2" in cluster.refusal(begin)
+    again = begin_move_record(2, GroupId(1), GroupId(3), slots[2:])
+    assert f"slot {slots[2]} is already on its way" in cluster.refusal(again)
+    assert cluster.state.shard_map.group(slots[0]) == 1
+    for _ in range(2):
+        cluster.apply(end_move_record(1, done=True))
+    shard_map = cluster.state.shard_map
+    assert [(shard_map.group(slot), shard_map.epoch(slot)) for slot in slots] == [(2, 2)] * 3
+    assert sum(epoch == 1 for epoch in shard_map.epochs) == SLOTS - 3
+    assert "belongs to group 2" in cluster.refusal(begin_move_record(2, GroupId(1), GroupId(3), slots[:1]))
+
+
+def test_a_move_that_is_given_up_leaves_the_slots_where_they_are() -> None:
+    cluster = Cluster()
+    slots = cluster.state.shard_map.slots_of(1)[:3]
+    cluster.apply(begin_move_record(1, GroupId(1), GroupId(2), slots))
+    before = cluster.state.shard_map
+    cluster.apply(end_move_record(1, done=False))
+    assert not cluster.state.moves
+    assert (cluster.state.shard_map.owners, cluster.state.shard_map.epochs) == (before.owners, before.epochs)
+
+
+def test_settings_are_part_of_the_state() -> None:
+    cluster = Cluster()
+    cluster.apply(setting_record("paused", True))
+    assert cluster.state.settings == {"paused": True}
+    cluster.apply(setting_record("paused", None))
+    assert cluster.state.settings == {}
+
+
+@pytest.mark.parametrize(("replicas", "together"), [(3, False), (3, True), (2, False)])
+def test_the_new_level_keeps_how_the_cluster_was_founded(replicas: int, together: bool) -> None:
+    rows = MemoryRows()
+    cluster = Cluster(level=1)
+    machines = machines_of(SYSTEM_GROUP)
+    cluster.machine, cluster.applier = machines[SystemMachine.TYPE], Applier(SYSTEM_GROUP, rows, machines)
+    cluster.applier.initialize([])
+    cluster.apply(found_record(b"c" * 16, b"salt", 4, replicas, NODES, together=together))
+    cluster.apply(level_record(2))
+    assert cluster.state.settings == (
+        {"leaders": "together"} if together else {"replicas": 2} if replicas == 2 else {}
+    )

@@ -1,0 +1,53 @@
+"""Feature levels: what nodes tell each other, and when the cluster's level can be raised."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import SLOTS, NodeId
+from quorate.router.shardmap import NodeInfo, ShardMap
+from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels, obstacle_to_level
+from quorate.shards.replica.system.state import Member, NodeState
+from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello
+
+HELLO = Hello(
+    PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3
+)
+
+
+def obstacle(states: dict[int, int], levels: dict[int, Levels], level: int) -> str:
+    """What keeps the level from being raised, as node 1 sees it. ``levels``: those of the connected nodes."""
+    nodes = {NodeId(node): NodeInfo(NodeId(node), f"n{node}", "", "", b"") for node in states}
+    shard_map = ShardMap(1, bytes(16), b"", nodes, {}, [1] * SLOTS, [1] * SLOTS)
+    members = {NodeId(node): Member(NodeId(node), state) for node, state in states.items()}
+    cluster: Any = SimpleNamespace(shard_map=shard_map, members=members)
+    connected = {NodeId(node): known for node, known in levels.items()}
+    return obstacle_to_level(cluster, NodeId(1), connected, level)
+
+
+def test_a_hello_tells_levels_and_node_id_and_one_of_the_former_release_does_not() -> None:
+    payload = encode_hello(PeerFrameKind.HELLO, HELLO)[8:]
+    assert decode_hello(payload) == HELLO
+    former: list[Any] = [*HELLO[:7]]
+    assert decode_hello(pack(former)) == HELLO._replace(levels=FORMER_LEVELS, node=0)
+    for extra in ([1, 3], [[1], 3], [[1, "2"], 3], [[1, 2], -1]):
+        with pytest.raises(Exception, match="malformed levels"):
+            decode_hello(frame(PeerFrameKind.HELLO, pack([*former, *extra]))[8:])
+
+
+@pytest.mark.interpreted
+def test_the_level_can_be_raised_once_every_node_is_connected_and_knows_it() -> None:
+    active, lost = NodeState.ACTIVE, NodeState.LOST
+    states = {1: active, 2: active, 3: active}
+    assert "n3 is not connected" in obstacle(states, {2: OWN_LEVELS}, 2)
+    levels = {2: OWN_LEVELS, 3: FORMER_LEVELS}
+    assert "n3 runs a release that does not know level 2" in obstacle(states, levels, 2)
+    assert not obstacle(states, {2: OWN_LEVELS, 3: OWN_LEVELS}, 2)
+    assert not obstacle({**states, 3: lost}, {2: OWN_LEVELS}, 2)
+    assert f"not {LEVEL + 1}" in obstacle(states, {}, LEVEL + 1)

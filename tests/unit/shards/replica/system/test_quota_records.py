@@ -1,0 +1,88 @@
+"""The records of quotas in group 0, and how a node of an older release reads them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import decode_record
+from quorate.shards.replica.system import quotas
+from quorate.shards.replica.system.quotas import Kind
+
+IDS = frozenset(PrimitiveId(SlotId(number % 100), Revision(number + 1)) for number in range(12_000))
+
+
+def log(settings: dict[str, Any], records: list[bytes]) -> dict[str, Any]:
+    """The settings after these records, as group 0 applies them."""
+    found = dict(settings)
+    for record in records:
+        name, value = decode_record(record).args
+        if value is None:
+            found.pop(name, None)
+        else:
+            found[name] = value
+    return found
+
+
+def read_by_older_release(
+    settings: dict[str, Any],
+) -> tuple[dict[str, int], dict[str, frozenset[PrimitiveId]]]:
+    """What the release before quotas of bytes reads: quotas, and the primitives of namespaces over them."""
+    limits = {
+        name.removeprefix("quota-"): keys for name, keys in settings.items() if name.startswith("quota-")
+    }
+    overs = {
+        name.removeprefix("over-quota-"): frozenset(map(PrimitiveId.from_bytes, ids))
+        for name, ids in settings.items() if name.startswith("over-quota-")
+    }
+    return limits, overs
+
+
+def test_a_node_of_an_older_release_reads_the_quotas_of_keys_alone() -> None:
+    settings = log({}, quotas.quota_records({}, "my-shop", {Kind.KEYS: 10, Kind.BYTES: 2000}))
+    assert quotas.quotas(settings) == {"my-shop": {Kind.KEYS: 10, Kind.BYTES: 2000}}
+    one = frozenset((PrimitiveId(SlotId(3), Revision(5)),))
+    over = log(settings, quotas.reached_records(settings, "my-shop", {Kind.BYTES: 3000}, one))
+    assert read_by_older_release(over) == ({"my-shop": 10}, {})
+    over = log(settings, quotas.reached_records(settings, "my-shop", {Kind.KEYS: 11, Kind.BYTES: 3000}, one))
+    assert read_by_older_release(over) == ({"my-shop": 10}, {"my-shop": one})
+
+
+def test_quotas_of_an_older_release_hold_here() -> None:
+    one = PrimitiveId(SlotId(3), Revision(5))
+    settings = {"quota-shop": 10, "over-quota-shop": [one.to_bytes()], "paused": True}
+    assert quotas.quotas(settings) == {"shop": {Kind.KEYS: 10}}
+    found = quotas.refusals(settings)
+    assert found.primitives[one].storing.code == Code.QUOTA
+    assert "'shop' has reached its quota of 10 keys" in found.namespaces["shop"].text
+
+
+def test_a_namespace_of_any_number_of_primitives_can_reach_its_quota() -> None:
+    settings = log({}, quotas.quota_records({}, "", {Kind.KEYS: 12_000}))
+    over = log(settings, quotas.reached_records(settings, "", {Kind.KEYS: 12_000}, IDS))
+    found = quotas.refusals(over)
+    assert found.primitives.keys() == IDS
+    assert "quota set '' --keys N" in found.namespaces[""].text
+    assert quotas.reached_records(over, "", {Kind.KEYS: 12_000}, IDS) == []
+    fewer = log(over, quotas.reached_records(over, "", {Kind.KEYS: 12_000}, list(IDS)[:100]))
+    assert len(quotas.refusals(fewer).primitives) == 100
+    assert log(fewer, quotas.reached_records(fewer, "", {}, ())) == settings
+
+
+def test_a_raised_quota_lifts_the_refusals_at_once() -> None:
+    settings = log({}, quotas.quota_records({}, "shop", {Kind.BYTES: 1000}))
+    over = log(settings, quotas.reached_records(settings, "shop", {Kind.BYTES: 1200}, list(IDS)[:5]))
+    text = quotas.refusals(over).namespaces["shop"].text
+    assert "'shop' has reached its quota of 1000 bytes: it has 1200; remove something" in text
+    assert "`quorate quota set shop --bytes N`" in text
+    raised = log(over, quotas.quota_records(over, "shop", {Kind.BYTES: 1300}))
+    assert quotas.refusals(raised) == ({}, {})
+
+
+def test_the_records_of_an_older_leader_end_a_refusal_of_keys() -> None:
+    settings = log({}, quotas.quota_records({}, "shop", {Kind.KEYS: 10}))
+    over = log(settings, quotas.reached_records(settings, "shop", {Kind.KEYS: 12}, list(IDS)[:5]))
+    assert quotas.reached(over) == {"shop": {Kind.KEYS: 12}}
+    del over["over-quota-shop"]
+    assert quotas.refusals(over) == ({}, {})
