@@ -40,7 +40,7 @@ UNHEARD: Final = Index(1 << 60)
 """The goal of a replica that no leader has told how far the log goes."""
 
 
-class Common:
+class CommonOptions:
     """What a replica knows in any protocol."""
 
     __slots__ = (
@@ -95,29 +95,29 @@ class Common:
         self.messages_after_sync: list[Message] = []
 
 
-def send(s: Common, message: Message) -> None:
+def send(s: CommonOptions, message: Message) -> None:
     """Sends a message that depends only on the term: at once, unless the term is not durable yet."""
     (s.messages_after_sync if s.term_unsynced else s.messages).append(message)
 
 
-def random_timeout(s: Common) -> int:
+def random_timeout(s: CommonOptions) -> int:
     """Ticks without a leader before a campaign (thesis, section 3.4)."""
     return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
 
 
-def hears_leader(s: Common) -> bool:
+def hears_leader(s: CommonOptions) -> bool:
     """Whether a leader was heard recently, so that this replica must not help to replace it (thesis, section
     4.2.3)."""
     return s.leader != NOBODY and s.elapsed < s.config.election_ticks
 
 
-def hear_goal(s: Common, index: Index) -> None:
+def hear_goal(s: CommonOptions, index: Index) -> None:
     """A leader tells how far its log goes. A later leader's log may be shorter."""
     if index < s.goal:
         s.goal = index
 
 
-def has_output(s: Common) -> bool:
+def has_output(s: CommonOptions) -> bool:
     """Whether there is something to write, send, apply or answer."""
     return bool(
         s.messages or s.messages_after_sync or s.log.unwritten <= s.log.last or _may_hand_out(s)
@@ -125,7 +125,7 @@ def has_output(s: Common) -> bool:
     )
 
 
-def take_output(s: Common, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
+def take_output(s: CommonOptions, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
     """Hands over ``entries`` and all else that waits. The hard state is written if the term or vote is new,
     or with entries if the saved commit index trails too far. A new commit index alone costs no write."""
     hard_state: HardState | None = None
@@ -144,12 +144,12 @@ def take_output(s: Common, entries: Sequence[Entry], commit_trail_max: int) -> R
     return ready
 
 
-def _may_hand_out(s: Common) -> bool:
+def _may_hand_out(s: CommonOptions) -> bool:
     """Whether entries are committed that the host should apply next."""
     return s.commit > s.handed and s.handed - s.applied < s.config.unapplied_max
 
 
-def _committed(s: Common) -> Sequence[Entry]:
+def _committed(s: CommonOptions) -> Sequence[Entry]:
     """Takes the next entries to apply."""
     entries = s.log.slice(Index(s.handed + 1), Index(s.commit + 1), s.config.committed_bytes_max)
     s.handed = entries[-1].index
@@ -160,7 +160,7 @@ def _committed(s: Common) -> Sequence[Entry]:
     return entries
 
 
-def note_applied(s: Common, index: Index) -> None:
+def note_applied(s: CommonOptions, index: Index) -> None:
     """The host has applied all entries up to ``index``."""
     if index > s.handed or index < s.applied:
         raise InvariantViolation(f"applied {index}, with {s.applied} to {s.handed} possible")
@@ -182,7 +182,7 @@ class Ordering:
 
     __slots__ = ("_common",)
 
-    def __init__(self, common: Common) -> None:
+    def __init__(self, common: CommonOptions) -> None:
         self._common: Final = common
 
     # --- State --------------------------------------------------------------------------------------

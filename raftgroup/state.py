@@ -6,7 +6,7 @@ The parts are modules of functions on a :class:`State`: ``election``, ``leading`
 
 from __future__ import annotations
 
-from quorate.raftgroup.ordering import Common, random_timeout
+from quorate.raftgroup.ordering import CommonOptions, random_timeout
 from quorate.raftgroup.progress import Progress
 from quorate.raftgroup.types import (
     NOBODY,
@@ -23,7 +23,7 @@ from quorate.raftgroup.types import (
 )
 
 
-class State(Common):
+class State(CommonOptions):
     """Everything that a Raft replica knows. Only its ``Replica`` refers to it."""
 
     __slots__ = (

@@ -62,7 +62,7 @@ _HINT: Final = "; --wait 30s waits for a cluster that is starting"
 
 @Parameter(group=GLOBAL)
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Common:
+class CommonOptions:
     """Options of every command that talks to a cluster."""
 
     write: Annotated[Format, Parameter(name=["--write", "-w"])] = "table"
@@ -148,12 +148,12 @@ class Identity(TypedDict):
     token: TokenSource | None
 
 
-DEFAULTS: Final = Common()
+DEFAULTS: Final = CommonOptions()
 
 
 @Parameter(group=GLOBAL)
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Naming(Common):
+class Naming(CommonOptions):
     """Options of every command that names a primitive."""
 
     together: Annotated[str | None, Parameter(metavar="KEY")] = None
@@ -171,7 +171,7 @@ NAMING: Final = Naming()
 
 
 @asynccontextmanager
-async def connected(common: Common, *, tells: bool = True, **options: Any) -> AsyncIterator[Client]:
+async def connected(common: CommonOptions, *, tells: bool = True, **options: Any) -> AsyncIterator[Client]:
     """A client without a time limit. Raises UsageError for a wrong URL. With ``tells`` it reports on standard
     error that it has lost its last node, and that it has reached one again."""
     tracing = share_of_traces()
@@ -197,7 +197,7 @@ def _tell(outage: Outage) -> None:
         notice(str(outage))
 
 
-async def reach(client: Client, common: Common) -> float:
+async def reach(client: Client, common: CommonOptions) -> float:
     """Waits until a node answers. Returns the time from which the command's limit counts.
 
     Raises Failure (unavailable) at once if every address refuses the connection, or after the time limit;
@@ -221,7 +221,7 @@ async def reach(client: Client, common: Common) -> float:
 
 
 @asynccontextmanager
-async def within_limit(common: Common, *, changes: bool) -> AsyncIterator[Client]:
+async def within_limit(common: CommonOptions, *, changes: bool) -> AsyncIterator[Client]:
     """A client that has reached a node, for a block with a time limit.
 
     Raises Failure after the limit: "unavailable", or "unknown outcome" if the command ``changes`` something.
@@ -242,12 +242,12 @@ async def within_limit(common: Common, *, changes: bool) -> AsyncIterator[Client
             raise Failure(text, UNKNOWN if changes else UNAVAILABLE) from None
 
 
-def reading(common: Common) -> AbstractAsyncContextManager[Client]:
+def reading(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
     """A client for a command that only reads."""
     return within_limit(common, changes=False)
 
 
-def changing(common: Common) -> AbstractAsyncContextManager[Client]:
+def changing(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
     """A client for a command that writes."""
     return within_limit(common, changes=True)
 
@@ -285,7 +285,7 @@ async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callabl
 
 
 @asynccontextmanager
-async def following(common: Common) -> AsyncIterator[Client]:
+async def following(common: CommonOptions) -> AsyncIterator[Client]:
     """A client that has reached a node, for a block that handles its time limit itself."""
     async with connected(common) as client:
         await reach(client, common)
@@ -293,7 +293,7 @@ async def following(common: Common) -> AsyncIterator[Client]:
 
 
 @asynccontextmanager
-async def waiting(common: Common) -> AsyncIterator[Client]:
+async def waiting(common: CommonOptions) -> AsyncIterator[Client]:
     """A client that has reached a node, for a block that waits; only ``--timeout`` limits it.
 
     At the limit or a signal, the block is cancelled while the client still runs, so that the client withdraws

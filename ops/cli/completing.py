@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.app import GLOBAL_OPTIONS
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.helptext import helps_of
 from quorate.ops.cli.program import App, Argument, Command, is_option, summary
 from quorate.primitives.registry import TYPES
@@ -75,7 +75,7 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
     return offered
 
 
-def _bare(*, common: Common) -> None:
+def _bare(*, common: CommonOptions) -> None:
     """Stands for the command until its name is typed."""
 
 

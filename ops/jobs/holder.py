@@ -11,7 +11,7 @@ from typing import Final
 
 import trio
 
-from quorate.ops.cli.common import Common, connected, reach
+from quorate.ops.cli.common import CommonOptions, connected, reach
 from quorate.ops.cli.exits import CONDITION, LOST, Failure, UsageError, leaf, notice, one_line
 from quorate.ops.jobs.child import Child
 from quorate.ops.jobs.front import STOPS, Front, run_behind_front
@@ -60,8 +60,16 @@ def holding(ask: Callable[[Client], Awaitable[Held | None]]) -> Hold:
 
 
 def run_holding(
-    what: str, name: str, command: Sequence[str], hold: Hold, common: Common, *, session_timeout: float,
-    grace: float, lost_by: tuple[type[QuorateError], ...] = (), job: Job | None = None,
+    what: str,
+    name: str,
+    command: Sequence[str],
+    hold: Hold,
+    common: CommonOptions,
+    *,
+    session_timeout: float,
+    grace: float,
+    lost_by: tuple[type[QuorateError], ...] = (),
+    job: Job | None = None,
 ) -> int:
     """Runs ``command`` while ``hold`` holds ``what``, such as a "lock", called ``name``. Returns its exit
     code.
@@ -102,7 +110,11 @@ class _Run:
         self._stuck = False
 
     async def through(
-        self, hold: Hold, common: Common, session_timeout: float, lost_by: tuple[type[QuorateError], ...]
+        self,
+        hold: Hold,
+        common: CommonOptions,
+        session_timeout: float,
+        lost_by: tuple[type[QuorateError], ...],
     ) -> int:
         """Acquires, runs the command, and releases. Returns the exit code."""
         limit_s = math.inf if common.timeout is None else common.timeout

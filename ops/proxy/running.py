@@ -14,7 +14,7 @@ from typing import Final
 import anyio
 import trio
 
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.router.addresses import parse_url
@@ -52,7 +52,7 @@ class _SecretGate(Gate):
 class Proxy:
     """The service's ``Place``."""
 
-    def __init__(self, cluster: Common, secret: bytes) -> None:
+    def __init__(self, cluster: CommonOptions, secret: bytes) -> None:
         """Raises Failure for a wrong URL, certificate or token. Needs no node."""
         try:
             self._url: Final = parse_url(cluster.address)

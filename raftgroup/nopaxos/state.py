@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.raftgroup.log import ENTRY_BYTES
-from quorate.raftgroup.ordering import Common, random_timeout
+from quorate.raftgroup.ordering import CommonOptions, random_timeout
 from quorate.raftgroup.types import (
     NOBODY,
     Config,
@@ -118,7 +118,7 @@ class Leading:
         self.gap_ticks = 0
 
 
-class State(Common):
+class State(CommonOptions):
     """Everything that a replica knows. ``term`` is its view, and ``vote`` that view's leader."""
 
     __slots__ = (

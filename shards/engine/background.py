@@ -30,28 +30,53 @@ class Jobs:
     """What leaders do in the background. The jobs themselves are in ``shards/engine/jobs``."""
 
     def __init__(
-        self, node: NodeId, boot_id: bytes, settings: EngineSettings, known: KnownCluster, here: Groups,
-        forwarding: Forwarding, out: Outbox, send: SendRequest, disk: Disk, snapshots: Snapshots,
+        self,
+        node: NodeId,
+        boot_id: bytes,
+        settings: EngineSettings,
+        cluster_view: KnownCluster,
+        local_groups: Groups,
+        forwarding: Forwarding,
+        outbox: Outbox,
+        send: SendRequest,
+        disk: Disk,
+        snapshots: Snapshots,
         answer_status: Callable[[int, int, list[dict[str, Any]], list[list[int]]], None],
     ) -> None:
-        groups, up, levels = here.all, forwarding.up, forwarding.levels
-        self.lookups: Final = PartitionLookups(known, here, out, send)
-        self.deletions: Final = Deletions(known, here, out, send)
-        self.digests: Final = Comparisons(node, known, here.touch, out, send)
-        self.level_checks: Final = LevelChecks(here, send)
-        self.members: Final = MemberChanges(known, here, up, send)
-        self.moves: Final = Moves(known, here, out, settings, send)
+        groups, connected_peers, levels = local_groups.all, forwarding.connected_peers, forwarding.levels
+        self.lookups: Final = PartitionLookups(cluster_view, local_groups, outbox, send)
+        self.deletions: Final = Deletions(cluster_view, local_groups, outbox, send)
+        self.digests: Final = Comparisons(node, cluster_view, local_groups.touch, outbox, send)
+        self.level_checks: Final = LevelChecks(local_groups, send)
+        self.members: Final = MemberChanges(cluster_view, local_groups, connected_peers, send)
+        self.moves: Final = Moves(cluster_view, local_groups, outbox, settings, send)
         self.leaderships: Final = LeaderBalancer(
-            node, known, here, up, snapshots.sends_to, settings, disk
+            node, cluster_view, local_groups, connected_peers, snapshots.sends_to, settings, disk
         )
         self.balancer: Final = Balancer(
-            node, known, groups, up, out.peer, out.tell, settings, send, self.members.unfinished
+            node,
+            cluster_view,
+            groups,
+            connected_peers,
+            outbox.peer,
+            outbox.tell,
+            settings,
+            send,
+            self.members.unfinished,
         )
         self.replica_comparisons: Final = ReplicaComparisons(
-            node, known, groups, boot_id, up, levels, out.alarm, settings, disk, send
+            node, cluster_view, groups, boot_id, connected_peers, levels, outbox.alarm, settings, disk, send
         )
         self.state_hashes: Final = StateHashes(
-            node, known, groups, boot_id, up, out.peer, settings, send, self.replica_comparisons,
+            node,
+            cluster_view,
+            groups,
+            boot_id,
+            connected_peers,
+            outbox.peer,
+            settings,
+            send,
+            self.replica_comparisons,
             answer_status,
         )
 

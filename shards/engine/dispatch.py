@@ -63,12 +63,12 @@ class Dispatch:
 
     __slots__ = (
         "_access", "_administer", "_ask_hashes", "_audit", "_cluster", "_describe", "_encoded_map",
-        "_forwarding", "_groups", "_node", "_out", "_partitions", "_routing", "_sections", "_sent_map",
+        "_forwarding", "_groups", "_node", "_outbox", "_partitions", "_routing", "_sections", "_sent_map",
         "_sessions", "_status_requests", "_take_watch", "keepalives",
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, out: Outbox,
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, outbox: Outbox,
         sessions: dict[int, bytes], partitions: KnownPartitions, routing: Routing, access: AccessControl,
         audit: Audit, administer: Callable[[int, Guard, list[Any]], None],
         watch: Callable[[int, int, bytes], None], describe: Callable[[], dict[str, Any]],
@@ -82,7 +82,7 @@ class Dispatch:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._forwarding: Final = forwarding
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._sessions: Final = sessions
         self._partitions: Final = partitions
         self._routing: Final = routing
@@ -126,13 +126,13 @@ class Dispatch:
             elif kind == FrameKind.ADMIN:
                 self._administer(now_ms, guard, envelope)
             elif kind == FrameKind.TRACES:
-                self._out.counts.traces.announce(connection, envelope)
+                self._outbox.counts.traces.announce(connection, envelope)
             else:
                 raise ProtocolError(f"a node does not take frames of kind {kind}")
         except ProtocolError as error:
             self._refuse(connection, str(error))
         except Exception as fault:
-            self._refuse(connection, contain(self._out.alarm, "a client's frame", fault))
+            self._refuse(connection, contain(self._outbox.alarm, "a client's frame", fault))
 
     def begin_keepalives(self, now_ms: int) -> None:
         """Handles the keepalives that have waited, if one of them may wait no longer."""
@@ -141,9 +141,9 @@ class Dispatch:
                 self.frame(now_ms, connection, FrameKind.KEEPALIVE, payload)
 
     def _refuse(self, connection: int, text: str) -> None:
-        out = self._out
-        out.client(connection, encode_refused("protocol", text))
-        out.close(connection)
+        outbox = self._outbox
+        outbox.client(connection, encode_refused("protocol", text))
+        outbox.close(connection)
 
     def _watch(self, guard: Guard, kind: int, payload: bytes) -> None:
         connection = guard.connection
@@ -151,7 +151,7 @@ class Dispatch:
             request = decode_watch(payload)
 
             def end(code: int, text: str) -> None:
-                self._out.client(connection, ended_frame(request.watch, code, text))
+                self._outbox.client(connection, ended_frame(request.watch, code, text))
 
             again = partial(self.frame, 0, connection, kind, payload)
             if not self._access.watch(request, Waiting(guard, again, end)):
@@ -162,7 +162,7 @@ class Dispatch:
 
     def _operations(self, guard: Guard, payload: bytes) -> None:
         connection, is_free = guard.connection, guard.is_free
-        node, groups, out = self._node, self._groups.all, self._out
+        node, groups, outbox = self._node, self._groups.all, self._outbox
         partitions = self._partitions.present()
         has_formed = self._cluster.state is not None
         touched: GroupDriver | None = None
@@ -185,7 +185,7 @@ class Dispatch:
                 if driver is not touched:
                     self._groups.touch(driver)
                     touched = driver
-                driver.intake.submit(origin, record, out, partitions)
+                driver.intake.submit(origin, record, outbox, partitions)
             except ProtocolError:
                 raise
             except Exception as error:
@@ -209,7 +209,7 @@ class Dispatch:
                     passed.setdefault(next_node, []).append([group, *registration][:items])
         for node, sessions in passed.items():
             payload = pack([self._forwarding.external_number(connection), number, session_id, sessions])
-            self._out.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE, payload))
+            self._outbox.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE, payload))
 
     def _send_map(self, connection: int, envelope: list[Any]) -> None:
         """Sends the shard map, or nothing in its place if the client named a version that is as new. A
@@ -221,7 +221,7 @@ class Dispatch:
         if items and (election_ms := timing_of(state).election_ms) != USUAL.election_ms:
             items.append(election_ms)
         if envelope and _is_number(envelope[0]) and envelope[0] >= shard_map.version:
-            self._out.client(connection, encode_control(FrameKind.MAP, items))
+            self._outbox.client(connection, encode_control(FrameKind.MAP, items))
             return
         # A node that has left may still be known as the leader of a group that rests.
         leaders = {
@@ -234,7 +234,7 @@ class Dispatch:
         if sent != self._sent_map:
             self._sent_map = sent
             self._encoded_map = shard_map.with_leaders(leaders).encode()
-        self._out.client(connection, encode_control(FrameKind.MAP, items, self._encoded_map))
+        self._outbox.client(connection, encode_control(FrameKind.MAP, items, self._encoded_map))
 
     def _ask_status(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
         if [type(item) for item in envelope] != [int, bool] or not _is_number(envelope[0]):
@@ -243,7 +243,7 @@ class Dispatch:
         refusal = self._access.administration(guard, "status")
         if refusal is not None:
             self._audit.note(guard.caller, "status", "", Outcome.REFUSED, refusal)
-            self._out.client(
+            self._outbox.client(
                 connection, encode_control(FrameKind.ADMIN_REPLY, [request, Code.DENIED, refusal])
             )
             return
@@ -269,12 +269,12 @@ class Dispatch:
         try:
             value = encode_status({**self._describe(), **more})
         except Exception as error:
-            text = contain(self._out.alarm, "a request for the status", error)
+            text = contain(self._outbox.alarm, "a request for the status", error)
             for connection, _ in asked:
                 self._refuse(connection, text)
             return
         for connection, request in asked:
-            self._out.client(connection, encode_control(FrameKind.STATUS, [request], value))
+            self._outbox.client(connection, encode_control(FrameKind.STATUS, [request], value))
 
     # --- Peers --------------------------------------------------------------------------------------
 
@@ -286,7 +286,7 @@ class Dispatch:
         except (ProtocolError, ValueError):
             raise
         except Exception as error:
-            contain(self._out.alarm, f"a section of kind {kind} from node {node}", error)
+            contain(self._outbox.alarm, f"a section of kind {kind} from node {node}", error)
 
     def _section(self, now_ms: int, node: NodeId, kind: int, payload: bytes) -> None:
         if kind == SectionKind.FORWARD:
@@ -296,7 +296,7 @@ class Dispatch:
             connection, request, answer = decode_answer_section(payload)
             origin = self._forwarding.answered(node, connection, request, answer)
             if origin is not None:
-                self._out.answer(origin, answer)
+                self._outbox.answer(origin, answer)
         elif kind == SectionKind.KEEPALIVE:
             connection, number, session_id, asked = _decode_forwarded_keepalive(payload)
             for group, *registration in asked:
@@ -306,7 +306,7 @@ class Dispatch:
             connection, frame = _decode_keepalive_reply(payload)
             own = self._forwarding.local_number(connection)
             if own is not None:
-                self._out.client(own, frame)
+                self._outbox.client(own, frame)
         elif kind == SectionKind.READ_ASK:
             self._on_freshness_check(node, payload)
         elif kind == SectionKind.READ_REPLY:
@@ -316,7 +316,7 @@ class Dispatch:
                 self._groups.touch(self._groups.all[group])
         elif kind == SectionKind.TRACES:
             connection, request, joined = decode_traces_section(payload)
-            self._out.counts.traces.add(connection, request, decode_contexts(joined))
+            self._outbox.counts.traces.add(connection, request, decode_contexts(joined))
         elif kind == SectionKind.WITHDRAWN:
             self._access.withdrawn(node, decode_withdrawn_section(payload))
         elif kind in self._sections:

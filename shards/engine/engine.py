@@ -92,24 +92,32 @@ class Engine:
         # What the parts share.
         self.counts: Final = Counts(clock, settings.slow_ms)
         self.journal: Final = Journal(self.counts, now_ms)
-        self.out: Final = Outbox(node, settings.answers_early, self.counts)
+        self.outbox: Final = Outbox(node, settings.answers_early, self.counts)
         self.forwarding: Final = Forwarding(boot_id)
         self.disk: Final = Disk()
         """The node keeps it up to date."""
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
         """What the namespaces that have quotas use, by kind, as the node has counted last. Only the leader of
         group 0 has it."""
-        self.here: Final = Groups()
+        self.local_groups: Final = Groups()
         """The groups with a replica on this node."""
-        self.groups: Final = self.here.all
-        self.known: Final = KnownCluster()
+        self.groups: Final = self.local_groups.all
+        self.cluster_view: Final = KnownCluster()
         """What this node knows of the cluster's state."""
-        self.placement: Final = Placement(node, self.known)
+        self.placement: Final = Placement(node, self.cluster_view)
         self.writer: Final = StoreWriter(store)
-        partitions: Final = KnownPartitions(node, self.known, self.groups, self.disk)
-        self.routing: Final = Routing(node, self.known, self.here, self.forwarding, self.out, partitions)
-        here, groups, known, out, send = self.here, self.groups, self.known, self.out, self.routing.send
-        up = self.forwarding.up
+        partitions: Final = KnownPartitions(node, self.cluster_view, self.groups, self.disk)
+        self.routing: Final = Routing(
+            node, self.cluster_view, self.local_groups, self.forwarding, self.outbox, partitions
+        )
+        local_groups, groups, cluster_view, outbox, send = (
+            self.local_groups,
+            self.groups,
+            self.cluster_view,
+            self.outbox,
+            self.routing.send,
+        )
+        up = self.forwarding.connected_peers
 
         # One replica after the other.
         self._timer_turns: Final = TimerTurns()
@@ -118,30 +126,47 @@ class Engine:
             self.placement, groups, boot_id, settings, store, self.writer, clock, random, self._timer_turns,
             self._group_levels, self._opened, self._closed,
         )
-        self.snapshots: Final = Snapshots(here, boot_id, up, out, settings, store, self.writer, self._reopen)
+        self.snapshots: Final = Snapshots(
+            local_groups, boot_id, up, outbox, settings, store, self.writer, self._reopen
+        )
         self._flushes: Final = Flushes(
             node, groups, up, self.snapshots.awaited, settings, self.writer, now_ms
         )
         self._caches: Final = Caches(
-            self._replicas.budget, settings.log_cache_bytes, here, self._flushes.write_now
+            self._replicas.budget, settings.log_cache_bytes, local_groups, self._flushes.write_now
         )
 
         # Who leads, and who is there.
         self.timing = USUAL
         self._ticks: Final = Ticks(now_ms, settings.tick_ms, settings.raft.heartbeat_ticks)
-        self._presence: Final = Presence(node, up, out.peer, settings.raft)
-        self._resting: Final = Resting(here, self._presence.present, settings.tick_ms)
-        self._elections: Final = Elections(node, here, settings, self._presence.present)
-        self._greetings: Final = Greetings(here, self._resting.wake)
+        self._presence: Final = Presence(node, up, outbox.peer, settings.raft)
+        self._resting: Final = Resting(local_groups, self._presence.present, settings.tick_ms)
+        self._elections: Final = Elections(node, local_groups, settings, self._presence.present)
+        self._greetings: Final = Greetings(local_groups, self._resting.wake)
         self._peers: Final = PeerChanges(
-            here, up, self.forwarding, self._presence, self._elections, self._greetings.add, out.answer,
+            local_groups,
+            up,
+            self.forwarding,
+            self._presence,
+            self._elections,
+            self._greetings.add,
+            outbox.answer,
             self.journal.add,
         )
 
         # What leaders do in the background.
-        self._registration: Final = Registration(node, known, groups, settings, random, send)
+        self._registration: Final = Registration(node, cluster_view, groups, settings, random, send)
         self._jobs: Final = Jobs(
-            node, boot_id, settings, known, here, self.forwarding, out, send, self.disk, self.snapshots,
+            node,
+            boot_id,
+            settings,
+            cluster_view,
+            local_groups,
+            self.forwarding,
+            outbox,
+            send,
+            self.disk,
+            self.snapshots,
             self._answer_status,
         )
         self.moves: Final = self._jobs.moves
@@ -149,14 +174,29 @@ class Engine:
 
         # Clients and operators.
         self._serving: Final = Serving(
-            node, boot_id, settings, known, here, self.forwarding, out, self.routing, partitions,
-            self.snapshots, self._jobs, self.counts, self.journal, self.quota_use, process, audit,
-            self._figures, self._is_ready,
+            node,
+            boot_id,
+            settings,
+            cluster_view,
+            local_groups,
+            self.forwarding,
+            outbox,
+            self.routing,
+            partitions,
+            self.snapshots,
+            self._jobs,
+            self.counts,
+            self.journal,
+            self.quota_use,
+            process,
+            audit,
+            self._figures,
+            self._is_ready,
         )
         self.watches: Final = self._serving.watches
         self._dispatch: Final = self._serving.dispatch
         self._sections: Final = PeerSections(
-            here, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
+            local_groups, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
             self._dispatch.section, settings.lost_ppm, random,
         )
 
@@ -172,7 +212,7 @@ class Engine:
             "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
             "propose": self._on_propose, "up": self._on_up, "down": self._on_down,
             "opened": self._serving.opened, "closed": self._serving.closed, "proven": self._on_proven,
-            "congestion": self.out.congestion.change,
+            "congestion": self.outbox.congestion.change,
         }
 
     # --- Replicas -----------------------------------------------------------------------------------
@@ -207,12 +247,12 @@ class Engine:
     @property
     def shard_map(self) -> ShardMap | None:
         """The shard map as this node knows it, or None before the cluster has formed."""
-        return self.known.shard_map
+        return self.cluster_view.shard_map
 
     @property
     def cluster(self) -> ClusterState | None:
         """The cluster's state as this node knows it, or None before the cluster has formed."""
-        return self.known.state
+        return self.cluster_view.state
 
     @property
     def leaderships(self) -> LeaderBalancer:
@@ -263,16 +303,16 @@ class Engine:
         return driver
 
     def _opened(self, driver: GroupDriver, stored: StoredReplica) -> None:
-        self.here.active[driver.group] = self.here.awake[driver.group] = driver
+        self.local_groups.active[driver.group] = self.local_groups.awake[driver.group] = driver
         self.moves.changed(driver)
         self._jobs.members.changed(driver)
         self.snapshots.opened(stored)
 
     def _closed(self, driver: GroupDriver) -> None:
         group = driver.group
-        driver.close(self.out)
-        self.here.active.pop(group, None)
-        self.here.awake.pop(group, None)
+        driver.close(self.outbox)
+        self.local_groups.active.pop(group, None)
+        self.local_groups.awake.pop(group, None)
         self._elections.closed(group)
         self._greetings.closed(group)
         self._hash_turns.closed(group)
@@ -344,15 +384,15 @@ class Engine:
         now_us = self._clock.monotonic_us()
         now_ms = now_us // 1000
         self.counts.round_us = now_us
-        self.out.send = None if self.watches.streams else send
+        self.outbox.send = None if self.watches.streams else send
         if self._ticks.is_sleeping:
             self._tick(now_ms)  # Before the event that woke the node, which may begin a timeout.
         inbox, self._inbox = self._inbox, []
         for event in inbox:
             self._handlers[event[0]](now_ms, *event[1:])
         self._dispatch.begin_keepalives(now_ms)
-        if self.out.congestion.may_resume:
-            for origin, group, record in self.out.congestion.resumed():
+        if self.outbox.congestion.may_resume:
+            for origin, group, record in self.outbox.congestion.resumed():
                 self.routing.route(origin, group, record)
         self._tick(now_ms)
         self.writer.retry()
@@ -367,7 +407,7 @@ class Engine:
             if not driver.may_apply_later or self.watches.has_streams(group)
         }
         if send is not None:
-            peers, sync_round = self.out.take_peers(), self.writer.wanted()
+            peers, sync_round = self.outbox.take_peers(), self.writer.wanted()
             if peers or sync_round is not None:
                 goes_on = sync_round is not None and any(
                     driver.applying.may_apply for driver in active.values()
@@ -390,7 +430,7 @@ class Engine:
             self._jobs.state_hashes.send(*hashed)
         self._take_internal_answers()
         self._dispatch.answer_status_requests()
-        effects = self.out.take()
+        effects = self.outbox.take()
         effects.slow = self.counts.slow.take(self.counts.round_us)
         if effects.slow:
             self.journal.add_slow(now_ms, effects.slow)
@@ -412,15 +452,15 @@ class Engine:
         self._elections.tick(now_ms, counted)
         self._resting.settle(now_ms)
         for _ in range(counted):
-            for driver in self.here.awake.values():
+            for driver in self.local_groups.awake.values():
                 driver.tick(now_ms, self._ticks.number)
             self._ticks.count()
         for node in self._presence.tick(counted):
             self._peers.silent(node)
-        active = self.here.active
+        active = self.local_groups.active
         for driver in self._resting.take_due(now_ms):
             active[driver.group] = driver
-        for driver in self.here.awake.values():
+        for driver in self.local_groups.awake.values():
             if not driver.is_idle(now_ms):
                 active[driver.group] = driver
         if not self.writer.is_stalled:
@@ -442,18 +482,21 @@ class Engine:
     ) -> dict[GroupId, GroupDriver]:
         """Collects from each active group what to send and write. Sends the messages that need no sync, and
         writes one batch for all groups."""
-        active, self.here.active = self.here.active, {}  # From now on others wait for the next round.
+        active, self.local_groups.active = (
+            self.local_groups.active,
+            {},
+        )  # From now on others wait for the next round.
         stalled = self.writer.is_stalled
         batch = self.writer.batch()
         waits: list[SyncWait] = []
         for driver in active.values():
             if driver.is_resting:
                 self._resting.wake(now_ms, driver)
-            wait = driver.advance(now_ms, self.out, batch, stalled)
+            wait = driver.advance(now_ms, self.outbox, batch, stalled)
             if wait is not None:
                 waits.append(wait)
         if send is not None and waits:
-            peers = self.out.take_peers()
+            peers = self.outbox.take_peers()
             if peers:
                 send(Effects(peers=peers))
         self.writer.write(batch, waits)
@@ -463,8 +506,8 @@ class Engine:
     def _continue_synced(self) -> None:
         """Continues what waited for rounds that are synced now."""
         for wait in self.writer.due():
-            if wait.driver.synced(wait, self.out):
-                self.here.touch(wait.driver)
+            if wait.driver.synced(wait, self.outbox):
+                self.local_groups.touch(wait.driver)
 
     def _apply(self, now_ms: int, active: dict[GroupId, GroupDriver]) -> None:
         """Applies committed entries, serves reads, and hands on what groups have found."""
@@ -473,14 +516,14 @@ class Engine:
             if driver.applying.may_apply:
                 applying += 1
                 led += driver.leads
-        self.out.expect_answers(led)
+        self.outbox.expect_answers(led)
         budget = self.settings.apply_bytes // max(1, applying) + 1
         for driver in active.values():
             if driver.applying.may_apply:
-                if driver.apply(now_ms, self.out, budget):
+                if driver.apply(now_ms, self.outbox, budget):
                     self._jobs.members.changed(driver)
                 self._flushes.changed(now_ms, driver.group)
-            driver.serve(now_ms, self.out)
+            driver.serve(now_ms, self.outbox)
             if driver.intake.openings.lookups:
                 self._jobs.lookups.take(driver)
             if driver.applying.has_deletions:
@@ -492,7 +535,7 @@ class Engine:
             if driver.applying.has_moved:
                 self.moves.changed(driver)
             if driver.has_more(now_ms):
-                self.here.touch(driver)
+                self.local_groups.touch(driver)
         self.counts.settle()
         self._pass_turn_on()
         if self.watches.streams:
@@ -502,7 +545,7 @@ class Engine:
             self._state_changed(now_ms)
             if system.leads:
                 system.tell_commit()
-                self.here.touch(system)
+                self.local_groups.touch(system)
 
     def _state_changed(self, now_ms: int) -> None:
         """The cluster's state has changed."""
@@ -540,7 +583,7 @@ class Engine:
         if holder is None or not self.groups[holder].applying.firing:
             following = self._timer_turns.pass_on()
             if following is not None:
-                self.here.touch(self.groups[following])
+                self.local_groups.touch(self.groups[following])
 
     def _begin_hashes(self, active: dict[GroupId, GroupDriver]) -> None:
         """Begins the state hashes that are due, if the state is in the store by now."""
@@ -549,11 +592,11 @@ class Engine:
                 if driver.applying.must_flush and not driver.applying.is_dirty:
                     driver.applying.begin_hashes()
                     self._hash_turns.add(driver)
-                    self.here.touch(driver)
+                    self.local_groups.touch(driver)
 
     def _take_internal_answers(self) -> None:
         """Hands answers to the parts of this node that sent the requests."""
-        internal, self.out.internal = self.out.internal, []
+        internal, self.outbox.internal = self.outbox.internal, []
         for origin, answer in internal:
             answered = self._answered.get(origin.connection)
             if answered is not None:
@@ -562,14 +605,14 @@ class Engine:
     def _wake_in_ms(self, now_ms: int, active: dict[GroupId, GroupDriver]) -> int:
         """How long the driver may wait until the next round, if nothing arrives."""
         if self.writer.is_stalled:
-            self.here.active.update(active)
+            self.local_groups.active.update(active)
             return self.settings.stall_retry_ms
-        if self.here.active or self._inbox or self.out.internal or self._replicas.are_missing:
+        if self.local_groups.active or self._inbox or self.outbox.internal or self._replicas.are_missing:
             return 0
-        if self.out.congestion.may_resume:
+        if self.outbox.congestion.may_resume:
             return 0
         if self._ticks.are_new:
-            drivers = self.here.awake.values()
+            drivers = self.local_groups.awake.values()
             self._ticks.plan_sleep(
                 rests=not self.watches.streams and self._elections.is_idle and _are_idle(now_ms, drivers),
                 leads=any(driver.leads for driver in drivers),
@@ -587,14 +630,14 @@ class Engine:
     # --- Events -------------------------------------------------------------------------------------
 
     def _on_sections(self, now_ms: int, node: NodeId, payload: bytes) -> None:
-        if node not in self.forwarding.up:
+        if node not in self.forwarding.connected_peers:
             return  # Its connection was lost in between, and its messages with it.
         if self._presence.heard(node):
             self._peers.heard(node)
         try:
             self._sections.take(now_ms, node, payload)
         except (ProtocolError, ValueError) as error:
-            self.out.effects.bad_peers.append((node, str(error)))
+            self.outbox.effects.bad_peers.append((node, str(error)))
 
     def _on_up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         self._peers.up(now_ms, node, boot_id, levels)
@@ -603,7 +646,7 @@ class Engine:
 
     def _on_down(self, now_ms: int, node: NodeId) -> None:
         self._peers.down(now_ms, node)
-        self.out.congestion.closed(node, PEER)
+        self.outbox.congestion.closed(node, PEER)
 
     def _on_proven(self, now_ms: int, round_number: int) -> None:
         self.writer.prove(round_number)

@@ -37,12 +37,12 @@ class Flushes:
     )
 
     def __init__(
-        self, node: NodeId, groups: dict[GroupId, GroupDriver], up: Mapping[NodeId, bytes],
+        self, node: NodeId, groups: dict[GroupId, GroupDriver], connected_peers: Mapping[NodeId, bytes],
         awaited: Callable[[], Set[GroupId]], settings: EngineSettings, writer: StoreWriter, now_ms: int,
     ) -> None:
         """``awaited`` returns the groups that a snapshot waits for."""
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._awaited: Final = awaited
         self._settings: Final = settings
         self._writer: Final = writer

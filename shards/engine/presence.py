@@ -25,8 +25,10 @@ class Presence:
 
     __slots__ = ("_config", "_connected", "_send", "_silence", "_unsent_ticks", "present")
 
-    def __init__(self, node: NodeId, up: Mapping[NodeId, bytes], send: SendToPeer, config: Config) -> None:
-        self._connected: Final = up
+    def __init__(
+        self, node: NodeId, connected_peers: Mapping[NodeId, bytes], send: SendToPeer, config: Config
+    ) -> None:
+        self._connected: Final = connected_peers
         self._send: Final = send
         self._config = config
         self.present: Final[set[NodeId]] = {node}

@@ -28,17 +28,17 @@ _UNAVAILABLE: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reac
 class Routing:
     """Routes requests of clients, of other nodes and of this node's own parts."""
 
-    __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_out", "_partitions")
+    __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_outbox", "_partitions")
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, out: Outbox,
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, outbox: Outbox,
         partitions: KnownPartitions,
     ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._forwarding: Final = forwarding
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._partitions: Final = partitions
 
     def send(self, part: int, number: int, group: GroupId, record: bytes) -> None:
@@ -48,8 +48,8 @@ class Routing:
 
     def fail(self, origin: Origin, error: Exception) -> None:
         """Answers a request at which something unexpected has failed."""
-        text = contain(self._out.alarm, "a request", error)
-        self._out.answer(origin, encode_answer(Code.BAD_REQUEST, 0, text.encode(errors="replace")))
+        text = contain(self._outbox.alarm, "a request", error)
+        self._outbox.answer(origin, encode_answer(Code.BAD_REQUEST, 0, text.encode(errors="replace")))
 
     def route(self, origin: Origin, group: GroupId, record: bytes) -> None:
         """Takes a request to its group's leader, here or on another node, or refuses it."""
@@ -64,37 +64,37 @@ class Routing:
         if driver is not None and (driver.leads or is_follower_read(record)):
             if self._cluster.state is None and origin.connection >= 0:
                 # A restarted node may lead before it has heard of the cluster. It cannot check requests yet.
-                self._out.answer(origin, _UNAVAILABLE)
+                self._outbox.answer(origin, _UNAVAILABLE)
                 return
             if origin.connection == NodePart.PROPOSALS and is_follower_read(record):
                 # The node asks for news of group 0. A replica without a vote refuses clients' reads, but has
                 # this one wait like the others, until it has applied all that the leader names.
                 if not driver.reads.follower.add(origin, decode_query(record)):
-                    self._out.answer(origin, _UNAVAILABLE)
+                    self._outbox.answer(origin, _UNAVAILABLE)
             else:
                 partitions = self._partitions.present() if origin.connection >= 0 else None
-                driver.intake.submit(origin, record, self._out, partitions)
+                driver.intake.submit(origin, record, self._outbox, partitions)
             self._groups.touch(driver)
         elif origin.node != self._node:
             # Forwarded once already: the node that sent it uses another way.
-            self._out.answer(origin, _NOT_LEADER if driver is None else driver.leadership.refusal())
+            self._outbox.answer(origin, _NOT_LEADER if driver is None else driver.leadership.refusal())
         elif driver is None and not self._exists(group):
-            self._out.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
+            self._outbox.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
         else:
             node = self.next_node(group)
-            if node is not None and self._out.counts.traces.are_expected:
+            if node is not None and self._outbox.counts.traces.are_expected:
                 self._pass_traces(origin, node)
-            if node is None or not self._forwarding.forward(origin, group, record, node, self._out):
-                self._out.answer(origin, _UNAVAILABLE)
+            if node is None or not self._forwarding.forward(origin, group, record, node, self._outbox):
+                self._outbox.answer(origin, _UNAVAILABLE)
 
     def _pass_traces(self, origin: Origin, node: NodeId) -> None:
         """Tells the node that gets a request next which traces it belongs to."""
-        contexts = self._out.counts.traces.pop(origin.connection, origin.request)
+        contexts = self._outbox.counts.traces.pop(origin.connection, origin.request)
         levels = self._forwarding.levels.get(node)
         if contexts and levels is not None and levels.know(LEVEL_OF_ACCESS):
             connection = self._forwarding.external_number(origin.connection)
             announced = encode_traces_section(connection, origin.request, encode_contexts(contexts))
-            self._out.peer(node, Priority.LOG, announced)
+            self._outbox.peer(node, Priority.LOG, announced)
 
     def _exists(self, group: GroupId) -> bool:
         shard_map = self._cluster.shard_map
@@ -115,7 +115,7 @@ class Routing:
         found = [] if first is None else [first]
         if self._knowing_leader(group) is None:
             found += [node for node in self._nodes_of(group) if node != first]
-        return [node for node in found if node in self._forwarding.up]
+        return [node for node in found if node in self._forwarding.connected_peers]
 
     def _knowing_leader(self, group: GroupId) -> GroupDriver | None:
         """The group's replica on this node, if new leaders make themselves known to it."""

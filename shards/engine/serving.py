@@ -38,47 +38,106 @@ class Serving:
     """Access control, watches, status and administration, and the dispatch of requests to them."""
 
     def __init__(
-        self, node: NodeId, boot_id: bytes, settings: EngineSettings, known: KnownCluster, here: Groups,
-        forwarding: Forwarding, out: Outbox, routing: Routing, partitions: KnownPartitions,
-        snapshots: Snapshots, jobs: Jobs, counts: Counts, journal: Journal,
-        quota_use: dict[str, dict[str, int]], process: Process, audit: Audit,
-        figures: Callable[[], dict[str, Any]], is_ready: Callable[[], bool],
+        self,
+        node: NodeId,
+        boot_id: bytes,
+        settings: EngineSettings,
+        cluster_view: KnownCluster,
+        local_groups: Groups,
+        forwarding: Forwarding,
+        outbox: Outbox,
+        routing: Routing,
+        partitions: KnownPartitions,
+        snapshots: Snapshots,
+        jobs: Jobs,
+        counts: Counts,
+        journal: Journal,
+        quota_use: dict[str, dict[str, int]],
+        process: Process,
+        audit: Audit,
+        figures: Callable[[], dict[str, Any]],
+        is_ready: Callable[[], bool],
     ) -> None:
-        groups, up, levels, send = here.all, forwarding.up, forwarding.levels, routing.send
+        groups, connected_peers, levels, send = (
+            local_groups.all,
+            forwarding.connected_peers,
+            forwarding.levels,
+            routing.send,
+        )
         self._node: Final = node
-        self._congestion: Final = out.congestion
+        self._congestion: Final = outbox.congestion
         self._forwarding: Final = forwarding
         self._clients: Final = Clients(process.client)
-        out.over_quota = lambda connection, text: note_quota(audit, self._clients.caller(connection), text)
+        outbox.over_quota = lambda connection, text: note_quota(audit, self._clients.caller(connection), text)
         self.watches: Final = NodeWatches(
-            here, out, settings, self._clients.name_of, self._clients.caller, partitions.over, send
+            local_groups, outbox, settings, self._clients.name_of, self._clients.caller, partitions.over, send
         )
         status: Final = Status(
-            node, known, groups, up, levels, self._clients.callers, figures, snapshots.describe,
-            jobs.replica_comparisons.differing, is_ready,
+            node,
+            cluster_view,
+            groups,
+            connected_peers,
+            levels,
+            self._clients.callers,
+            figures,
+            snapshots.describe,
+            jobs.replica_comparisons.differing,
+            is_ready,
         )
         self.access: Final = AccessControl(
-            node, known, groups, up, out, forwarding.withdraw, routing.route, send, audit, self._ask
+            node,
+            cluster_view,
+            groups,
+            connected_peers,
+            outbox,
+            forwarding.withdraw,
+            routing.route,
+            send,
+            audit,
+            self._ask,
         )
-        self._audited: Final = AuditedRequests(known, audit)
-        under_way: Final = UnderWay(node, boot_id, out.client, out.peer, out.alarm, self._audited.answered)
+        self._audited: Final = AuditedRequests(cluster_view, audit)
+        under_way: Final = UnderWay(
+            node, boot_id, outbox.client, outbox.peer, outbox.alarm, self._audited.answered
+        )
         self._admin: Final = Administration(
-            node, known, here, up, routing.next_nodes, send,
-            self.access.administration, self._audited.begin, under_way,
+            node,
+            cluster_view,
+            local_groups,
+            connected_peers,
+            routing.next_nodes,
+            send,
+            self.access.administration,
+            self._audited.begin,
+            under_way,
             GroupAdministration(
-                node, here.touch, out, snapshots.backups.ask, under_way.wait, under_way.reply
+                node, local_groups.touch, outbox, snapshots.backups.ask, under_way.wait, under_way.reply
             ),
             ClusterAdministration(
-                node, known, up, levels, jobs.balancer.observations,
-                jobs.balancer.is_busy, quota_use, process.database,
+                node,
+                cluster_view,
+                connected_peers,
+                levels,
+                jobs.balancer.observations,
+                jobs.balancer.is_busy,
+                quota_use,
+                process.database,
             ),
             Observation(
-                known, groups, boot_id, self._clients, process, status.describe,
-                journal.describe, counts.busiest.lately, up=up, note_cut=jobs.leaderships.note_cut,
+                cluster_view,
+                groups,
+                boot_id,
+                self._clients,
+                process,
+                status.describe,
+                journal.describe,
+                counts.busiest.lately,
+                connected_peers=connected_peers,
+                note_cut=jobs.leaderships.note_cut,
             ),
         )
         self.dispatch: Final = Dispatch(
-            node, known, here, forwarding, out, self._clients.sessions, partitions,
+            node, cluster_view, local_groups, forwarding, outbox, self._clients.sessions, partitions,
             routing, self.access, audit, self._admin.frame, self.watches.frame, status.describe,
             jobs.state_hashes.ask,
             {

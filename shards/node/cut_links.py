@@ -61,7 +61,7 @@ class CutLinks:
         engine = self._engine
         while True:
             await trio.sleep(LOOK_S)
-            peers = list(engine.forwarding.up)
+            peers = list(engine.forwarding.connected_peers)
             views = await self._ask(peers) if peers and self._misses_a_peer() else {}
             if engine.cluster is not None:
                 self._choose_heirs(engine.cluster, views)
@@ -73,7 +73,7 @@ class CutLinks:
 
     def _misses_a_peer(self) -> bool:
         engine, state = self._engine, self._engine.cluster
-        here = [engine.node, *engine.forwarding.up]
+        here = [engine.node, *engine.forwarding.connected_peers]
         return state is not None and self._reached(state, here) != self._reached(state, list(state.members))
 
     async def _ask(self, peers: Sequence[NodeId]) -> Views:
@@ -98,7 +98,7 @@ class CutLinks:
 
     def _choose_heirs(self, state: ClusterState, views: Views) -> None:
         engine = self._engine
-        own = self._reached(state, [engine.node, *engine.forwarding.up])
+        own = self._reached(state, [engine.node, *engine.forwarding.connected_peers])
         if not self._misses_a_peer():
             self._wider.clear()
         for peer, view in views.items():
@@ -114,7 +114,7 @@ class CutLinks:
         system = engine.groups[SYSTEM_GROUP]
         if version >= self._missed:
             self._gate.set_behind(None)
-        if system.leads or system.leader_node in engine.forwarding.up:
+        if system.leads or system.leader_node in engine.forwarding.connected_peers:
             return  # Whatever it lacks is on its way.
         newest = max(views.values(), key=lambda view: view["version"], default=None)
         is_news = newest is not None and newest["version"] > max(self._missed, version)

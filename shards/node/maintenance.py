@@ -95,7 +95,7 @@ async def count_quotas(
     from quorate.shards.node.namespace_use import NamespaceUse
     from quorate.shards.node.quotas import QuotaMeter
 
-    use = NamespaceUse(engine.known, engine.groups, store, engine.watches.primitives, gateways)
+    use = NamespaceUse(engine.cluster_view, engine.groups, store, engine.watches.primitives, gateways)
     itself.count_with(use.of)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(use.stored.run)

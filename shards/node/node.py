@@ -267,12 +267,21 @@ async def _run(
         refusal=None if database is None else Rollbacks(engine, database.client_is_ahead).refusal,
     )
     running = RunningNode(
-        address_text(config.advertise), trio.Event(), clients.connect, clients.serve,
+        address_text(config.advertise),
+        trio.Event(),
+        clients.connect,
+        clients.serve,
         partial(waits_for, engine, peers),
         ClusterAccess(
-            engine.node, engine.known, engine.groups, engine.forwarding.up, engine.propose, waker.wake
+            engine.node,
+            engine.cluster_view,
+            engine.groups,
+            engine.forwarding.connected_peers,
+            engine.propose,
+            waker.wake,
         ),
-        config.name, partial(_proven, engine, waker),
+        config.name,
+        partial(_proven, engine, waker),
     )
     dial = partial(dial_itself, running.address, running.connect)
     cut_links = CutLinks(engine, gate, running.address, dial, clock=clock, random=random)
@@ -567,7 +576,9 @@ async def _leave(
                 for port in ports:
                     nursery.start_soon(port.leave)
                 await driver.hand_over()
-            if engine.forwarding.up:  # Without another node, each moment until the restart is an outage.
+            if (
+                engine.forwarding.connected_peers
+            ):  # Without another node, each moment until the restart is an outage.
                 await clients.dismiss()
         scope.cancel()
 

@@ -169,8 +169,8 @@ def test_a_command_that_an_older_release_logged_keeps_its_answer() -> None:
     record = encode_command(stage.next(primitive, TYPE, Op.PUT, [b"malformed"], VALUE))
     engine = stage.node.engine
     driver = engine.groups[GROUP]
-    driver.intake.submit(Origin(engine.node, stage.connection, 1 << 40), record, engine.out)
-    engine.here.touch(driver)
+    driver.intake.submit(Origin(engine.node, stage.connection, 1 << 40), record, engine.outbox)
+    engine.local_groups.touch(driver)
     stage.node.wake(0)
     stage.run(50)
     stage.last[primitive.slot] += 1

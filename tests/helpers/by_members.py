@@ -62,7 +62,11 @@ class Growing(Engines):
             self.clock.now_ms += 5
             for _ in range(8):
                 for node, engine in list(self.up.items()):
-                    if engine._inbox or engine.here.active or self.wakes_ms.get(node, 0) <= self.clock.now_ms:
+                    if (
+                        engine._inbox
+                        or engine.local_groups.active
+                        or self.wakes_ms.get(node, 0) <= self.clock.now_ms
+                    ):
                         self.turn(node)
 
     def write(self, count: int) -> None:

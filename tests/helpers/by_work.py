@@ -103,7 +103,7 @@ class SlowNodes:
     def are_at_rest(self) -> bool:
         """Whether every group has a leader, and rests."""
         return all(
-            not engine.here.awake and engine.ready and len(engine.groups) == self._groups + 1
+            not engine.local_groups.awake and engine.ready and len(engine.groups) == self._groups + 1
             for engine in self.up.values()
         )
 

@@ -99,16 +99,21 @@ class Stage:
         self.group.applier.initialize(range(64), EPOCH)
         self.driver = StagedDriver(self.group.applier)
         self.groups: dict[GroupId, Any] = {GROUP: self.driver}
-        self.out = Outbox(NODE, self.settings.answers_early)
+        self.outbox = Outbox(NODE, self.settings.answers_early)
         self.touched: set[int] = set()
         self.notes: list[str] = []
         """What the node would log."""
         self.routed: list[tuple[Origin, Query]] = []
-        here: Any = SimpleNamespace(all=self.groups, touch=self.touch)
+        local_groups: Any = SimpleNamespace(all=self.groups, touch=self.touch)
         clients: Any = StagedClients()
         self.partitions = PartitionTable(lambda primitive: 0)
         self.watching = NodeWatches(
-            here, self.out, self.settings, clients.name_of, clients.caller, lambda: self.partitions.over,
+            local_groups,
+            self.outbox,
+            self.settings,
+            clients.name_of,
+            clients.caller,
+            lambda: self.partitions.over,
             self.send,
         )
         self.now_ms = 1000
@@ -157,9 +162,9 @@ class Stage:
         self.now_ms += 1
         self.touched.clear()
         for connection in answering:
-            self.out.answer(Origin(NODE, connection, 1), encode_answer(0, self.group.applier.revision))
+            self.outbox.answer(Origin(NODE, connection, 1), encode_answer(0, self.group.applier.revision))
         self.watching.round(self.now_ms, self.groups)
-        effects = self.out.take()
+        effects = self.outbox.take()
         self.notes += effects.notes
         for connection, frames in effects.clients.items():
             for frame in frames:

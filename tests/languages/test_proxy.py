@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 import quorate.testing
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure
 from quorate.ops.proxy.listening import listening
 from quorate.ops.proxy.running import Proxy
@@ -95,7 +95,7 @@ def test_a_missing_secret_is_created_once_and_private(tmp_path):
 def test_wrong_settings_are_reported_at_the_start(tmp_path):
     for url in ("nonsense://", f"quorates://127.0.0.1?ca={tmp_path}/missing"):
         with pytest.raises(Failure):
-            Proxy(Common(url=url), b"secret")
+            Proxy(CommonOptions(url=url), b"secret")
     for address in ("0.0.0.0:0", "7390", "127.0.0.1:70000", "unix:"):
         with pytest.raises(Failure, match="--listen"), listening(address):
             pass

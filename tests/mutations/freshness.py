@@ -108,8 +108,8 @@ def _watch_resumed_off_by_one(patch: Patch) -> None:
 def _event_lost_on_the_way(patch: Patch) -> None:
     whole = streams.GroupWatches._send_events
 
-    def give(self: Any, concerned: Any, parts: list[bytes], out: Outbox) -> None:
-        whole(self, concerned, parts[1:] if len(parts) > 1 else parts, out)
+    def give(self: Any, concerned: Any, parts: list[bytes], outbox: Outbox) -> None:
+        whole(self, concerned, parts[1:] if len(parts) > 1 else parts, outbox)
 
     patch.setattr(streams.GroupWatches, "_send_events", give)
 

@@ -217,9 +217,9 @@ def _waiters_matched_by_index_only(patch: Patch) -> None:
 def _unknown_fate_told_as_refusal(patch: Patch) -> None:
     refusal = encode_answer(Code.OVERLOADED, 0)
 
-    def lose(self: applying.Applying, origins: Iterable[Any], out: Outbox) -> None:
+    def lose(self: applying.Applying, origins: Iterable[Any], outbox: Outbox) -> None:
         for origin in origins:
-            out.answer(origin, refusal)
+            outbox.answer(origin, refusal)
 
     patch.setattr(applying.Applying, "lose", lose)
 

@@ -21,7 +21,7 @@ from quorate.bench.verify.streams.schedule import TrioHeap
 from quorate.bench.verify.world.clock import Clock, Seed, Trace
 from quorate.bench.verify.world.disk import Disk
 from quorate.bench.verify.world.target import QUICK_SYNC_MS
-from quorate.ops.cli.common import Common, Identity
+from quorate.ops.cli.common import CommonOptions, Identity
 from quorate.ops.nodes.host_processes import directory_of
 from quorate.router.addresses import split_address
 from quorate.router.links.link import ByteLink, SocketLink
@@ -51,7 +51,7 @@ class _Directory(Record):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Common(Common):
+class _CommonOptions(CommonOptions):
     """The options of a command that dials through the simulator."""
 
     dialling: Callable[[], dict[str, Any]]
@@ -91,9 +91,9 @@ class SimulatedSite:
         return SocketLink(await self._desk.dial(*split_address(address)), self._desk)
 
     async def run(self, *words: str) -> Ran:
-        def adapt(common: Common) -> Common:
-            given = {one.name: getattr(common, one.name) for one in fields(Common)}
-            return _Common(**given, dialling=self.dialling)
+        def adapt(common: CommonOptions) -> CommonOptions:
+            given = {one.name: getattr(common, one.name) for one in fields(CommonOptions)}
+            return _CommonOptions(**given, dialling=self.dialling)
 
         return await run_here(words, adapt)
 

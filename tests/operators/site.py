@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.ops.cli.app import build
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import explain
 from quorate.ops.cli.program import Command
 
@@ -83,7 +83,9 @@ class Site(Protocol):
         """Puts what :meth:`take_disk` returned in the place of a missing directory."""
 
 
-async def run_here(words: Sequence[str], adapt: Callable[[Common], Common] = lambda common: common) -> Ran:
+async def run_here(
+    words: Sequence[str], adapt: Callable[[CommonOptions], CommonOptions] = lambda common: common
+) -> Ran:
     """Runs a command that talks to a cluster, in this task. Only one may run at a time."""
     command, _, rest = _PROGRAM.find(words)
     assert isinstance(command, Command)

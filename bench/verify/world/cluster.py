@@ -142,7 +142,7 @@ class Cluster(Computers[bytes, SimNode]):
 
     def _transfer(self, node: SimNode, driver: GroupDriver, to: NodeId) -> None:
         self.trace(f"n{node.node}", f"hands g{driver.group} to n{to}: {driver.transfer(to)}")
-        node.engine.here.touch(driver)
+        node.engine.local_groups.touch(driver)
         node.wake(0)
 
     # --- Changes ------------------------------------------------------------------------------------

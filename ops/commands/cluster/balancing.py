@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Flag
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import notice
 from quorate.ops.cli.output import Answer, Rows, write_result
 from quorate.ops.cli.program import App
@@ -20,7 +20,7 @@ app.command(leader_zone)
 
 
 @app.command
-async def upgrade(*, common: Common = DEFAULTS) -> int:
+async def upgrade(*, common: CommonOptions = DEFAULTS) -> int:
     """Switch on the features of this release, once all nodes run it.
 
     After that, no node can go back to the former release. Exit code 1: a node is down, or still runs the
@@ -31,7 +31,9 @@ async def upgrade(*, common: Common = DEFAULTS) -> int:
     return await write_result(common.write, Answer(answer, f"level {answer['level']}"))
 
 
-async def rebalance(*, dry_run: Flag = False, background: Flag = False, common: Common = DEFAULTS) -> int:
+async def rebalance(
+    *, dry_run: Flag = False, background: Flag = False, common: CommonOptions = DEFAULTS
+) -> int:
     """Even out the slots of groups, and the replicas and leaderships of nodes.
 
     The balancer evens out replicas and leaderships by itself. Slots move only with this command, and when
@@ -72,7 +74,7 @@ def _is_even(cluster: Cluster) -> bool:
     return not any(cluster[change] for change in changes)
 
 
-async def pause(*, common: Common = DEFAULTS) -> int:
+async def pause(*, common: CommonOptions = DEFAULTS) -> int:
     """Stop the balancer: it moves no replicas, leaderships or slots, and no spare takes over.
 
     `quorate slot move` and `quorate group split` still move slots.
@@ -80,12 +82,12 @@ async def pause(*, common: Common = DEFAULTS) -> int:
     return await _set_paused(common, True)
 
 
-async def resume(*, common: Common = DEFAULTS) -> int:
+async def resume(*, common: CommonOptions = DEFAULTS) -> int:
     """Let the balancer go on."""
     return await _set_paused(common, False)
 
 
-async def _set_paused(common: Common, paused: bool) -> int:
+async def _set_paused(common: CommonOptions, paused: bool) -> int:
     async with changing(common) as client:
         answer: dict[str, Any] = await administer(client, "pause", paused)
     return await write_result(common.write, Answer(answer))

@@ -8,7 +8,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Positive
-from quorate.ops.cli.common import DEFAULTS, Common, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, reading
 from quorate.ops.cli.exits import DONE
 from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.values import show_rate
@@ -21,7 +21,7 @@ SHOWN: Final = 5
 _COLUMNS: Final = (Column("calls_s", show_rate, "calls/s"), "what", Column("name"), Column("more"))
 
 
-async def busiest(*, limit: Positive = SHOWN, common: Common = DEFAULTS) -> int:
+async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) -> int:
     """Show which primitives, keys and clients the cluster has the most work with.
 
     The figures are estimates from samples, for the last 10 to 20 seconds.

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.ops.cli.common import Common, waiting
+from quorate.ops.cli.common import CommonOptions, waiting
 from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, leaf, notice, one_line
 from quorate.ops.cli.progress import Progress
 from quorate.primitives.errors import Overloaded, QuorateError, Unavailable
@@ -29,7 +29,7 @@ class Change:
 
 
 @asynccontextmanager
-async def changing_slowly(common: Common) -> AsyncIterator[tuple[Client, Change]]:
+async def changing_slowly(common: CommonOptions) -> AsyncIterator[tuple[Client, Change]]:
     """A client for a command that begins a change and waits for its end. Only ``--timeout`` limits the wait.
     If the command ends early, it says that the change goes on."""
     change = Change()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import Flag, Seconds
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.program import Parameter
@@ -20,7 +20,7 @@ _OLDER: Final = "the leader of group 0 runs an older release, which lacks this s
 
 
 async def timing(
-    *, election: Seconds | None = None, heartbeat: Seconds | None = None, common: Common = DEFAULTS
+    *, election: Seconds | None = None, heartbeat: Seconds | None = None, common: CommonOptions = DEFAULTS
 ) -> int:
     """Set the election timeout and the heartbeat interval of all nodes, or print them.
 
@@ -57,7 +57,7 @@ async def timing(
 
 async def leader_zone(
     zone: Annotated[str, Parameter(metavar="ZONE")] | None = None, /, *, clear: Flag = False,
-    common: Common = DEFAULTS,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Let the nodes of one zone lead the groups, or print that zone without ZONE.
 

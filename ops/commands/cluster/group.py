@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Flag, NodeName, Positive, Whole
-from quorate.ops.cli.common import DEFAULTS, Common, administer, after_elections, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, after_elections, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -36,7 +36,7 @@ _HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List all groups, as reported by their leaders.
 
     Exit code 5: the leader of a group did not answer.
@@ -54,7 +54,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
+async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Print a group and its replicas, as reported by its leader.
 
     Exit code 3: there is no such group.
@@ -92,7 +92,7 @@ async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def move_leader(group: Whole, node: NodeName, /, *, common: Common = DEFAULTS) -> int:
+async def move_leader(group: Whole, node: NodeName, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Make a node the leader of a group, and wait until it leads.
 
     The balancer moves the leadership back after some seconds, unless `quorate pause` has stopped it.
@@ -124,7 +124,7 @@ async def move_leader(group: Whole, node: NodeName, /, *, common: Common = DEFAU
 
 
 @app.command
-async def add(count: Positive = 1, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+async def add(count: Positive = 1, /, *, background: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """Create groups, and move an even share of the slots to them.
 
     Parameters
@@ -138,7 +138,7 @@ async def add(count: Positive = 1, /, *, background: Flag = False, common: Commo
 
 
 @app.command
-async def remove(*groups: Whole, background: Flag = False, common: Common = DEFAULTS) -> int:
+async def remove(*groups: Whole, background: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """Move the slots of groups to all others, then remove the groups.
 
     Parameters
@@ -154,7 +154,9 @@ async def remove(*groups: Whole, background: Flag = False, common: Common = DEFA
 
 
 @app.command
-async def merge(group: Whole, into: Whole, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+async def merge(
+    group: Whole, into: Whole, /, *, background: Flag = False, common: CommonOptions = DEFAULTS
+) -> int:
     """Move all slots of a group to another one, then remove the group.
 
     Parameters
@@ -170,7 +172,7 @@ async def merge(group: Whole, into: Whole, /, *, background: Flag = False, commo
 
 
 @app.command
-async def split(group: Whole, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+async def split(group: Whole, /, *, background: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """Create a group, and move half of this group's slots to it.
 
     Parameters
@@ -183,7 +185,7 @@ async def split(group: Whole, /, *, background: Flag = False, common: Common = D
     return await _change(common, background, "group-split", [group])
 
 
-async def _change(common: Common, background: bool, operation: str, arguments: list[Any]) -> int:
+async def _change(common: CommonOptions, background: bool, operation: str, arguments: list[Any]) -> int:
     """Begins a change of groups, and waits until no slots are on their way."""
     if background:
         async with changing(common) as client:

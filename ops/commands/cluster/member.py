@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, NodeName, Seconds
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, notice
 from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -50,7 +50,7 @@ _MEMBERS: Final = (
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the nodes with their state, their replicas and the groups that they should lead.
 
     A node is active, spare, leaving or lost. On a database, list the processes with their roles.
@@ -65,7 +65,9 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def add(name: str | None = None, /, *, host: str | None = None, common: Common = DEFAULTS) -> int:
+async def add(
+    name: str | None = None, /, *, host: str | None = None, common: CommonOptions = DEFAULTS
+) -> int:
     """Print the command that starts a new node, which then joins the cluster and takes its share.
 
     Parameters
@@ -151,7 +153,7 @@ def _certificate(own: Tls, name: str, host: str) -> list[str]:
     ]
 
 
-def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer: str) -> str:
+def _joining(common: CommonOptions, nodes: Sequence[Row], name: str, client: str, peer: str) -> str:
     """The command that starts a new node of the cluster."""
     credentials, host = common.credentials(), split_address(client)[0]
     tls = [] if credentials is None else _certificate(credentials.files, name, host)
@@ -175,7 +177,7 @@ def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer:
 
 @app.command
 async def remove(
-    node: NodeName, /, *, cancel: Flag = False, background: Flag = False, common: Common = DEFAULTS
+    node: NodeName, /, *, cancel: Flag = False, background: Flag = False, common: CommonOptions = DEFAULTS
 ) -> int:
     """Move a node's replicas and leaderships to the others, then remove it from the cluster.
 
@@ -213,7 +215,7 @@ async def remove(
 @app.command
 async def replace(
     old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, accept_loss: Flag = False,
-    common: Common = DEFAULTS,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Give the place of a node whose disk or computer is lost to another one.
 
@@ -270,7 +272,7 @@ async def replace(
 
 
 @app.command
-async def spare_after(duration: Seconds | None = None, /, *, common: Common = DEFAULTS) -> int:
+async def spare_after(duration: Seconds | None = None, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Set how long a node must be away before a spare takes its place, or print it without DURATION.
 
     Choose more than the restart of a computer takes. The default is 5m.

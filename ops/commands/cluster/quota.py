@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final, Literal
 
 from quorate.ops.cli.arguments import NamespaceName, Whole
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Parameter
@@ -22,7 +22,7 @@ _OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
 @app.command
 async def set_(
     namespace: NamespaceName, /, *, keys: _Limit = None, bytes: _Limit = None, waiting_calls: _Limit = None,
-    watches: _Limit = None, common: Common = DEFAULTS
+    watches: _Limit = None, common: CommonOptions = DEFAULTS
 ) -> int:
     """Limit what a namespace may use.
 
@@ -62,7 +62,7 @@ async def set_(
 @app.command
 async def remove(
     namespace: NamespaceName, /, *, only: Literal["keys", "bytes", "waiting-calls", "watches"] | None = None,
-    common: Common = DEFAULTS,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Remove the quotas of a namespace.
 
@@ -89,7 +89,7 @@ async def remove(
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List quotas, with what was counted last."""
     async with reading(common) as client:
         answer = await administer(client, "quotas")

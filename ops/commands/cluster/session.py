@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import SessionId, Whole
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, Format, Row, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -43,7 +43,7 @@ def _write(format: Format, sessions: Sequence[Row], own: Sequence[str | Column])
 
 
 @app.command
-async def ls(*, group: Whole | None = None, common: Common = DEFAULTS) -> int:
+async def ls(*, group: Whole | None = None, common: CommonOptions = DEFAULTS) -> int:
     """List sessions: in how many groups they are, what they hold or wait for, and when they were renewed.
 
     Parameters
@@ -58,7 +58,7 @@ async def ls(*, group: Whole | None = None, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def show(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
+async def show(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Print a session's registrations, one for each group that it uses.
 
     Exit code 3: there is no such session.
@@ -79,7 +79,7 @@ async def show(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def end(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
+async def end(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
     """End a session: its client can no longer renew it, and its locks are released when it expires.
 
     The client learns of it before that, in time to stop its work. Exit code 3: there is no such session.

@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Flag, KeyKind, PrimitiveName, Ranges, Whole
-from quorate.ops.cli.common import DEFAULTS, NAMING, Common, Naming, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -27,7 +27,7 @@ _RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
 
 
 @app.command
-async def map_(*, ranges: Flag = False, common: Common = DEFAULTS) -> int:
+async def map_(*, ranges: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """List the groups with their number of slots, their leaders and replicas.
 
     Parameters
@@ -77,7 +77,7 @@ async def locate(
 
 @app.command
 async def move(
-    slots: Ranges, group: Whole, /, *, background: Flag = False, common: Common = DEFAULTS
+    slots: Ranges, group: Whole, /, *, background: Flag = False, common: CommonOptions = DEFAULTS
 ) -> int:
     """Move slots to another group. Their keys are served meanwhile.
 

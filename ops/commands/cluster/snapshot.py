@@ -11,7 +11,7 @@ import trio
 
 from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.cli.arguments import Destination, Directory, Positive, Target
-from quorate.ops.cli.common import DEFAULTS, Common, waiting
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, waiting
 from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Format, write_result
 from quorate.ops.cli.program import App, Parameter
@@ -36,7 +36,9 @@ def _sized(size: int) -> str:
 
 
 @app.command
-async def save(target: Destination, /, *, keep: Positive | None = None, common: Common = DEFAULTS) -> int:
+async def save(
+    target: Destination, /, *, keep: Positive | None = None, common: CommonOptions = DEFAULTS
+) -> int:
     """Save a backup of the whole cluster, while it serves.
 
     A directory gets a new file, which stores only what has changed since the other backups there. A file that

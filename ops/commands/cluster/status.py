@@ -11,7 +11,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag
-from quorate.ops.cli.common import DEFAULTS, Common, after_elections, within_limit
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, after_elections, within_limit
 from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure, notice
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.cli.tables import printable
@@ -63,7 +63,7 @@ NAMED_MAX: Final = 8
 
 
 async def status(
-    *, hashes: Flag = False, replicas: Flag = False, common: Common = DEFAULTS
+    *, hashes: Flag = False, replicas: Flag = False, common: CommonOptions = DEFAULTS
 ) -> int:
     """Print whether the cluster is healthy, its nodes and groups, who waits for whom, and slow calls.
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Positive, Seconds
-from quorate.ops.cli.common import DEFAULTS, Common, connected, reach
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, connected, reach
 from quorate.ops.cli.output import Live, Row
 from quorate.ops.commands.cluster.condition import Condition
 from quorate.ops.commands.cluster.survey import Survey
@@ -28,7 +28,7 @@ _MAP_S: Final = 3.0
 
 
 async def top(
-    *, interval: Seconds = INTERVAL_S, count: Positive | None = None, common: Common = DEFAULTS
+    *, interval: Seconds = INTERVAL_S, count: Positive | None = None, common: CommonOptions = DEFAULTS
 ) -> int:
     """Show whether the cluster is healthy, its load, who waits for whom, and slow calls.
 
@@ -84,7 +84,7 @@ async def _frames(
 _PAGES: Final = Live(printed, simple=simple)
 
 
-async def _live(common: Common, frames: AsyncGenerator[Row, None], count: int | None) -> int:
+async def _live(common: CommonOptions, frames: AsyncGenerator[Row, None], count: int | None) -> int:
     """Redraws a full-screen page with each frame; the terminal is restored at the end."""
     from rich.console import Console
     from rich.live import Live as Screen

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix, Revision, read_by
-from quorate.ops.cli.common import DEFAULTS, Common, cancel_when_ended
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, cancel_when_ended
 from quorate.ops.cli.exits import CONDITION, DONE, INTERRUPTED, UsageError
 from quorate.ops.cli.output import Live, LiveWriter, Row, tell_position
 from quorate.ops.cli.tables import printable
@@ -30,7 +30,7 @@ _KIND_WIDTH: Final = 8
 
 
 async def until_ended(
-    common: Common, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
+    common: CommonOptions, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
     count: int | None,
 ) -> int:
     """Calls ``take`` with each row until ``count`` rows, a signal, the time limit or the end of ``rows``.
@@ -55,7 +55,7 @@ async def until_ended(
 
 
 async def follow(
-    common: Common, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
+    common: CommonOptions, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
 ) -> int:
     """Prints ``rows`` as they come; see :func:`until_ended`."""
     with LiveWriter(common.write, live) as writer:
@@ -102,7 +102,7 @@ def declare_watch(
         handle: Any, /, *, key: KeyArgument | None = None, prefix: Prefix | None = None,
         path: str = "/", revision: Revision | None = None, position: PositionOption | None = None,
         initial: Flag = False, previous: Flag = False, count: Positive | None = None,
-        common: Common = DEFAULTS,
+        common: CommonOptions = DEFAULTS,
     ) -> int:
         if type(prefix) is int:
             raise UsageError("--prefix does not work with integers; use --key")
@@ -125,7 +125,7 @@ def declare_watch(
     commands.follow(watch)
 
 
-async def _watch(opened: Watch, common: Common, count: int | None, *, previous: bool) -> int:
+async def _watch(opened: Watch, common: CommonOptions, count: int | None, *, previous: bool) -> int:
     columns = _EVENT if previous else tuple(column for column in _EVENT if column != "previous")
     async with opened as events:
         try:

@@ -7,7 +7,7 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, NamespaceName
-from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, Common, following, reading
+from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, CommonOptions, following, reading
 from quorate.ops.cli.confirming import can_ask, confirm
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure, UsageError, explain, notice
 from quorate.ops.cli.output import Answer, Column, first, write_result, write_rows
@@ -26,7 +26,7 @@ _COLUMNS: Final = (Column("namespace", lambda name: name or "(default)"), "primi
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the namespaces that have primitives, with the number of these."""
     async with reading(common) as client:
         rows = [{"namespace": one.name, "primitives": one.primitives} async for one in client.namespaces()]
@@ -37,7 +37,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 @app.command
 async def delete(
     namespace: NamespaceName | None = None, /, *, default: Flag = False, yes: Flag = False,
-    common: Common = DEFAULTS,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Delete all primitives of a namespace, and print how many.
 
@@ -97,7 +97,7 @@ async def _count(client: Client, namespace: str, limit: int) -> int:
     return len([one async for one in first(client.primitives(namespace=namespace), limit)])
 
 
-async def _delete(client: Client, common: Common, namespace: str) -> int:
+async def _delete(client: Client, common: CommonOptions, namespace: str) -> int:
     """Deletes the primitives, and returns how many. If it ends early, it says how far it came."""
     deleted = 0
     scope = trio.move_on_after(common.limit_s)

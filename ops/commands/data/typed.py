@@ -34,7 +34,7 @@ from typing import (
 )
 
 from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, ValueKind
-from quorate.ops.cli.common import NAMING, Common, Naming, changing, following, reading, waiting
+from quorate.ops.cli.common import NAMING, CommonOptions, Naming, changing, following, reading, waiting
 from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
 from quorate.ops.cli.output import Answer, Format, Result, tell_position, write_one, write_result
 from quorate.ops.cli.program import App, Lazily, Parameter
@@ -50,7 +50,7 @@ P = ParamSpec("P")
 Outcome = Result | int | None
 """What a command prints, or an exit code, or None for "not found"."""
 Body = Callable[Concatenate[H, P], Awaitable[Outcome]]
-Reach = Callable[[Common], AbstractAsyncContextManager[Client]]
+Reach = Callable[[CommonOptions], AbstractAsyncContextManager[Client]]
 
 _POSITIONAL: Final = (Declared.POSITIONAL_ONLY, Declared.POSITIONAL_OR_KEYWORD, Declared.VAR_POSITIONAL)
 
@@ -228,7 +228,7 @@ class TypedCommand:
     async def run(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> int:
         """Runs the command with its typed arguments. Returns the exit code."""
         open_handle, call, extra = self.parse(name, given, named)
-        common: Common = extra["common"]
+        common: CommonOptions = extra["common"]
         async with self._reach(common) as client:
             with usage_errors():
                 handle = open_handle(client)
@@ -270,7 +270,7 @@ class TypedCommand:
         return run
 
 
-def _with_position(common: Common, outcome: Outcome, position: Position | None) -> Outcome:
+def _with_position(common: CommonOptions, outcome: Outcome, position: Position | None) -> Outcome:
     """Adds the position to a JSON record; otherwise prints it to standard error."""
     if isinstance(outcome, Answer) and common.write in ("json", "jsonl"):
         text = None if position is None else str(position)

@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.arguments import Directory
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, Failure, notice
 from quorate.ops.cli.output import Answer, write_line, write_result
 from quorate.ops.cli.program import App
@@ -18,7 +18,7 @@ app: Final = App("access", help="Access control: switch it on or off, get back i
 
 
 @app.command
-async def show(*, common: Common = DEFAULTS) -> int:
+async def show(*, common: CommonOptions = DEFAULTS) -> int:
     """Print whether access control is on, who you are, and which clients have no user.
 
     Look at without_user before you switch access control on, which cuts those clients off. It has the
@@ -47,7 +47,7 @@ async def show(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def on(*, common: Common = DEFAULTS) -> int:
+async def on(*, common: CommonOptions = DEFAULTS) -> int:
     """Refuse clients without a user from now on, and what users have no right for.
 
     Run it as a user with the role admin, so that you do not lock yourself out.
@@ -56,7 +56,7 @@ async def on(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def off(*, common: Common = DEFAULTS) -> int:
+async def off(*, common: CommonOptions = DEFAULTS) -> int:
     """Permit everything to every client again. Users, roles and tokens stay."""
     return await _switch(common, False)
 
@@ -92,7 +92,7 @@ def recover(directory: Directory, /) -> int:
     return DONE
 
 
-async def _switch(common: Common, wanted: bool) -> int:
+async def _switch(common: CommonOptions, wanted: bool) -> int:
     async with changing(common) as client:
         answer = await administer(client, "access-switch", wanted)
         saves = wanted and common.credentials() is None and (await client.status()).get("backup") is not None

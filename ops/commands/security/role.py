@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Any, Final, Literal
 
 from quorate.ops.cli.arguments import FILLED, RoleName
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Group, Parameter
@@ -31,11 +31,16 @@ _RIGHTS: Final = (
 
 @app.command
 async def set_(
-    role: RoleName, right: Literal["read", "write", "admin", "none"], /, *, namespace: str | None = None,
+    role: RoleName,
+    right: Literal["read", "write", "admin", "none"],
+    /,
+    *,
+    namespace: str | None = None,
     type: Annotated[str | None, FILLED] = None,
     prefix: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
     name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
-    together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None, common: Common = DEFAULTS,
+    together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Set a right of a role. Without options it is for everything; each option narrows it.
 
@@ -67,7 +72,7 @@ async def set_(
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the rights of all roles."""
     async with reading(common) as client:
         access = await administer(client, "access")
@@ -84,7 +89,7 @@ def _names(grant: dict[str, Any]) -> str:
 
 
 @app.command
-async def remove(role: RoleName, /, *, common: Common = DEFAULTS) -> int:
+async def remove(role: RoleName, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Remove a role that no user has.
 
     Exit code 3: there is no such role.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Seconds, TokenId, UserName
-from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -42,7 +42,7 @@ _TOKENS: Final = ("id", "user", Column("created", _date), Column("expires", _end
 @app.command
 async def create(
     user: UserName, /, *, expires: Seconds | None = None, note: str = "", file: Path | None = None,
-    common: Common = DEFAULTS,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Create a token for a user, and print it. It is shown only now: the cluster keeps a hash.
 
@@ -91,7 +91,7 @@ def _remove(file: Path) -> None:
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List tokens by their ids, which are the part of a token between its two underscores."""
     async with reading(common) as client:
         access = await administer(client, "access")
@@ -100,7 +100,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def revoke(id: TokenId, /, *, common: Common = DEFAULTS) -> int:
+async def revoke(id: TokenId, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Revoke a token. Clients that have shown it are cut off within seconds.
 
     Exit code 3: there is no such token.

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import RoleName, UserName
-from quorate.ops.cli.common import DEFAULTS, Common, administer, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, reading
 from quorate.ops.cli.exits import DONE, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -22,7 +22,7 @@ def _if_own(name: str, answer: dict[str, Any], access: dict[str, Any]) -> dict[s
 
 
 @app.command
-async def set_(name: UserName, /, *role: RoleName, common: Common = DEFAULTS) -> int:
+async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAULTS) -> int:
     """Create a user, or replace the user's roles.
 
     A client shows who it is by a token (`quorate token create`) or by a certificate with the user's name
@@ -42,7 +42,7 @@ async def set_(name: UserName, /, *role: RoleName, common: Common = DEFAULTS) ->
 
 
 @app.command
-async def ls(*, common: Common = DEFAULTS) -> int:
+async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List users with their roles, and how many tokens they have."""
     async with reading(common) as client:
         access = await administer(client, "access")
@@ -51,7 +51,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def remove(name: UserName, /, *, common: Common = DEFAULTS) -> int:
+async def remove(name: UserName, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Remove a user with all tokens. Clients that have shown one are cut off within seconds.
 
     Exit code 3: there is no such user.

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from quorate.ops.cli.common import Common, administer, changing
+from quorate.ops.cli.common import CommonOptions, administer, changing
 from quorate.primitives.errors import PermissionDenied
 
 
 async def withdraw(
-    common: Common, own_answer: Callable[[dict[str, Any]], dict[str, Any] | None], operation: str,
+    common: CommonOptions, own_answer: Callable[[dict[str, Any]], dict[str, Any] | None], operation: str,
     *arguments: object,
 ) -> Any:
     """Runs such an operation, and returns its answer.

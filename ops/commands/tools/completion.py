@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.app import build
-from quorate.ops.cli.common import Common, connected
+from quorate.ops.cli.common import CommonOptions, connected
 from quorate.ops.cli.completing import Offer, Word, offer, quoted, read_line
 from quorate.ops.cli.contexts import read_contexts
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure
@@ -143,7 +143,7 @@ async def _names(offered: Offer, prefix: str) -> list[str]:
     """The names that the cluster knows, or the user's contexts. An empty list if the cluster does not answer:
     an error would spoil the line that the user types."""
     given = offered.options.get
-    common = Common(
+    common = CommonOptions(
         url=given("url"), context=given("context"),
         tls_ca=given("tls_ca"), tls_cert=given("tls_cert"), tls_key=given("tls_key"),
     )

@@ -66,12 +66,12 @@ def proxy(
     gc.set_threshold(*GC_THRESHOLDS)  # It shortens the imports, too.
     import trio
 
-    from quorate.ops.cli.common import Common
+    from quorate.ops.cli.common import CommonOptions
     from quorate.ops.proxy.listening import listening
     from quorate.ops.proxy.running import Proxy, run
     from quorate.ops.proxy.secret import find_secret
 
-    cluster = Common(
+    cluster = CommonOptions(
         url=url, context=context, tls_ca=tls_ca, tls_cert=tls_cert, tls_key=tls_key, token_file=token_file
     )
     place = Proxy(cluster, find_secret(secret_file))

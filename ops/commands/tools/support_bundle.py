@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final
 
 import trio
 
-from quorate.ops.cli.common import DEFAULTS, Common, within_limit
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, within_limit
 from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.output import write_answer
 from quorate.ops.cli.program import Parameter
@@ -38,7 +38,7 @@ Add the logs of the nodes from the time of the problem. Look through them first.
 
 
 async def support_bundle(
-    file: Annotated[Path | None, Parameter(metavar="FILE")] = None, /, *, common: Common = DEFAULTS
+    file: Annotated[Path | None, Parameter(metavar="FILE")] = None, /, *, common: CommonOptions = DEFAULTS
 ) -> int:
     """Collect what a report to the developers needs, in one archive.
 
@@ -69,7 +69,7 @@ async def support_bundle(
 
 
 async def _ask(
-    node: Mapping[str, Any], common: Common, contents: dict[str, str], problems: dict[str, str]
+    node: Mapping[str, Any], common: CommonOptions, contents: dict[str, str], problems: dict[str, str]
 ) -> None:
     """Adds what a node tells about itself."""
     name = node["name"]

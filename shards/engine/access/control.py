@@ -91,15 +91,36 @@ class AccessControl:
     """Knows who the clients of this node are, and what they may do."""
 
     __slots__ = (
-        "_access", "_ask", "_audit", "_closing", "_cluster", "_connected", "_groups", "_node", "_out",
-        "_questions", "_route", "_subjects", "_unchecked", "_up", "_withdraw_forwarded", "_withdrawn",
+        "_access",
+        "_ask",
+        "_audit",
+        "_closing",
+        "_cluster",
+        "_connected",
+        "_connected_peers",
+        "_groups",
+        "_node",
+        "_outbox",
+        "_questions",
+        "_route",
+        "_subjects",
+        "_unchecked",
+        "_withdraw_forwarded",
+        "_withdrawn",
         "guards",
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        up: Mapping[NodeId, bytes], out: Outbox, withdraw_forwarded: Callable[[int, Outbox], None],
-        route: Route, send_request: SendRequest, audit: Audit,
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        connected_peers: Mapping[NodeId, bytes],
+        outbox: Outbox,
+        withdraw_forwarded: Callable[[int, Outbox], None],
+        route: Route,
+        send_request: SendRequest,
+        audit: Audit,
         ask: Callable[[str, list[Any], Callable[[int, bytes], object]], object],
     ) -> None:
         """``withdraw_forwarded`` asks other nodes to drop the requests that were forwarded to them for a
@@ -107,8 +128,8 @@ class AccessControl:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
-        self._out: Final = out
+        self._connected: Final = connected_peers
+        self._outbox: Final = outbox
         self._withdraw_forwarded: Final = withdraw_forwarded
         self._route: Final = route
         self._audit: Final = audit
@@ -124,7 +145,7 @@ class AccessControl:
         """Group and id of sessions whose holds are to be looked at, with the connection's rights."""
         self._withdrawn: Final[set[tuple[int, int]]] = set()
         """Node and connection of clients whose requests must not begin any more, wherever they wait here."""
-        self._up: dict[NodeId, bytes] = {}
+        self._connected_peers: dict[NodeId, bytes] = {}
         """The peers that were connected at the last tick, with their boot ids."""
 
     # --- Who is there -------------------------------------------------------------------------------
@@ -157,9 +178,9 @@ class AccessControl:
             grants = grants_of(access, caller)
             return guard.allow(grants, is_free=right_for_all(grants) == Right.ADMIN)
         self._audit.note(caller, "connect", "", Outcome.REFUSED, denial.text)
-        out = self._out
-        out.client(guard.connection, encode_refused(DENIED, denial.text))
-        out.close(guard.connection)
+        outbox = self._outbox
+        outbox.client(guard.connection, encode_refused(DENIED, denial.text))
+        outbox.close(guard.connection)
         guard.close()
         self._withdraw(guard.connection)
         return False
@@ -181,7 +202,7 @@ class AccessControl:
         wait for a partition to open, or for slots that move. If the client is still there, it sends them
         again, and they are checked anew."""
         self._withdrawn.add((self._node, connection))
-        self._withdraw_forwarded(connection, self._out)
+        self._withdraw_forwarded(connection, self._outbox)
 
     def withdrawn(self, node: NodeId, connection: int) -> None:
         """Another node has withdrawn the requests of a connection there."""
@@ -189,14 +210,16 @@ class AccessControl:
 
     def _drop_withdrawn(self) -> None:
         """Drops the requests that were withdrawn, and those of nodes that cannot withdraw them any more."""
-        up = self._connected
-        lost = {node for node, boot_id in self._up.items() if up.get(node) != boot_id}
-        if lost or up != self._up:
-            self._up = dict(up)
+        connected_peers = self._connected
+        lost = {
+            node for node, boot_id in self._connected_peers.items() if connected_peers.get(node) != boot_id
+        }
+        if lost or connected_peers != self._connected_peers:
+            self._connected_peers = dict(connected_peers)
         if lost or self._withdrawn:
-            withdrawn, out = self._withdrawn, self._out
+            withdrawn, outbox = self._withdrawn, self._outbox
             for driver in self._groups.values():  # One may rest while requests wait for its slots.
-                driver.intake.withdraw(lambda origin: origin[:2] in withdrawn or origin.node in lost, out)
+                driver.intake.withdraw(lambda origin: origin[:2] in withdrawn or origin.node in lost, outbox)
             withdrawn.clear()
 
     def tick(self) -> None:
@@ -205,7 +228,7 @@ class AccessControl:
         if self._closing:
             for _ in range(max(CLOSED_A_TICK_MIN, len(self._closing) // CLOSING_TICKS)):
                 if self._closing:
-                    self._out.close(self._closing.popleft())
+                    self._outbox.close(self._closing.popleft())
         for _ in range(min(CHECKED_A_TICK, len(self._unchecked))):
             self._check_session(*self._unchecked.popleft())
 
@@ -243,7 +266,7 @@ class AccessControl:
             self._route(origin, group, record)
 
     def _answer(self, origin: Origin, code: int, text: str) -> None:
-        self._out.answer(origin, encode_answer(code, 0, text.encode()))
+        self._outbox.answer(origin, encode_answer(code, 0, text.encode()))
 
     def _right(self, id: bytes, waiting: Waiting) -> int:
         """The right for the primitive ``id``; :data:`_WAITS` if the request waits, or is answered."""
@@ -365,7 +388,7 @@ class AccessControl:
                     self._answer(origin, Code.DENIED, text)
                 return
         elif code != Code.CONDITION and code != Code.BAD_REQUEST:
-            self._out.answer(origin, answer)  # The group cannot be asked at present.
+            self._outbox.answer(origin, answer)  # The group cannot be asked at present.
             return
         waiting.resume()
 
@@ -410,7 +433,7 @@ class AccessControl:
             if not guard.right_for(subject):
                 self._denial(guard, subject, Right.READ, _name(Type.CATALOG, asked.op, True))
                 answer = encode_answer(Code.CONDITION, revision, b"")
-        self._out.answer(origin, answer)
+        self._outbox.answer(origin, answer)
 
     def answered(self, origin: Origin, answer: bytes) -> None:
         """Handles the answer to a question about names."""

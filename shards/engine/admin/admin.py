@@ -49,7 +49,7 @@ class Administration:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, connected_peers: Mapping[NodeId, bytes],
         next_nodes: Callable[[GroupId], list[NodeId]], send_request: SendRequest,
         refusal: Callable[[Guard, str], str | None],
         audit: Callable[[Guard, int, str, list[Any], bool], None], under_way: UnderWay,
@@ -60,7 +60,7 @@ class Administration:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._next_nodes: Final = next_nodes
         self._send_request: Final = send_request
         self._refusal: Final = refusal

@@ -63,7 +63,7 @@ class ClusterAdministration:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, up: Mapping[NodeId, bytes],
+        self, node: NodeId, cluster: KnownCluster, connected_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
         is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
         database: Callable[[], dict[str, Any] | None],
@@ -73,7 +73,7 @@ class ClusterAdministration:
         self._database: Final = database
         self._node: Final = node
         self._cluster: Final = cluster
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._levels: Final = levels
         self._observations: Final = observations
         self._is_balancing: Final = is_balancing
@@ -123,11 +123,11 @@ class ClusterAdministration:
         voters = {
             one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER
         }
-        up = self._connected
+        connected_peers = self._connected
         nodes = [
             {
                 "node": node, "name": info.name, "state": NODE_STATES[cluster.members[node].state],
-                "connected": node == self._node or node in up, "replicas": replicas[node],
+                "connected": node == self._node or node in connected_peers, "replicas": replicas[node],
                 "leaderships": leaderships[node], "votes": node in voters,
                 "takes_over": cluster.members[node].takes_over or None,
                 "labels": dict(cluster.members[node].labels), "client": info.client_address,
@@ -228,7 +228,7 @@ class ClusterAdministration:
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
         """Raises Refusal if the cluster cannot do without the nodes of a computer."""
-        nodes, up = cluster.shard_map.nodes, self._connected
+        nodes, connected_peers = cluster.shard_map.nodes, self._connected
         name = nodes[leaving[0].node].name
         others = [
             member.node for member in cluster.members.values()
@@ -237,7 +237,7 @@ class ClusterAdministration:
         if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
         staying = {computer_of(nodes[node].name) for node in others}
-        down = [nodes[node].name for node in others if node != self._node and node not in up]
+        down = [nodes[node].name for node in others if node != self._node and node not in connected_peers]
         connected = staying - {computer_of(one) for one in down}
         wanted = min(replicas_wanted(cluster), len(staying))
         if len(connected) <= wanted // 2:
@@ -248,8 +248,8 @@ class ClusterAdministration:
 
     def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
         """The groups that have no quorum at present, and a voter on one of the nodes."""
-        nodes, up = {member.node for member in members}, {self._node, *self._connected}
-        return without_majority(cluster, nodes, up, self._seen().voters or {})
+        nodes, connected_peers = {member.node for member in members}, {self._node, *self._connected}
+        return without_majority(cluster, nodes, connected_peers, self._seen().voters or {})
 
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins

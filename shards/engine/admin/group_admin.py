@@ -28,19 +28,27 @@ class GroupAdministration:
     """Serves requests about groups that this node leads."""
 
     __slots__ = (
-        "_answered_later", "_node", "_now_ms", "_out", "_read_backup", "_reply", "_touch", "_values", "_wait",
+        "_answered_later",
+        "_node",
+        "_now_ms",
+        "_outbox",
+        "_read_backup",
+        "_reply",
+        "_touch",
+        "_values",
+        "_wait",
         "operations",
     )
 
     def __init__(
-        self, node: NodeId, touch: Callable[[GroupDriver], None], out: Outbox, read_backup: ReadBackup,
+        self, node: NodeId, touch: Callable[[GroupDriver], None], outbox: Outbox, read_backup: ReadBackup,
         wait: Callable[[int, Origin], int], reply: Callable[[Origin, Value], None],
     ) -> None:
         """``wait`` lets a request wait for its record, and ``reply`` replies to one, see
         ``pending_requests.py``."""
         self._node: Final = node
         self._touch: Final = touch
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._read_backup: Final = read_backup
         self._wait: Final = wait
         self._reply: Final = reply
@@ -145,7 +153,7 @@ class GroupAdministration:
             return
         record = Close(arguments[0], numbers[0])
         logged = Origin(self._node, NodePart.ADMIN, self._wait(self._now_ms, origin))
-        driver.intake.propose(encode_close(record), record, logged, self._out)
+        driver.intake.propose(encode_close(record), record, logged, self._outbox)
         self._touch(driver)
 
 

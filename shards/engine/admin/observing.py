@@ -51,18 +51,31 @@ class Observation:
     """Answers such requests."""
 
     __slots__ = (
-        "_boot_id", "_clients", "_cluster", "_digest", "_groups", "_journal", "_note_cut", "_process",
-        "_sampled", "_status", "_up", "of_groups", "of_nodes", "of_this_node",
+        "_boot_id",
+        "_clients",
+        "_cluster",
+        "_connected_peers",
+        "_digest",
+        "_groups",
+        "_journal",
+        "_note_cut",
+        "_process",
+        "_sampled",
+        "_status",
+        "of_groups",
+        "of_nodes",
+        "of_this_node",
     )
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes, clients: Clients,
         process: Process, status: Callable[[], dict[str, Any]], journal: Callable[[int, int], dict[str, Any]],
-        busiest: Callable[[int], tuple[dict[Sampled, int], float]], *, up: Iterable[NodeId],
+        busiest: Callable[[int], tuple[dict[Sampled, int], float]], *, connected_peers: Iterable[NodeId],
         note_cut: Callable[[int, NodeId], object],
     ) -> None:
-        """``up``: the connected peers. ``note_cut`` takes the time, and a peer that should not lead."""
-        self._up: Final = up
+        """``connected_peers``: the connected peers. ``note_cut`` takes the time, and a peer that should not
+        lead."""
+        self._connected_peers: Final = connected_peers
         self._note_cut: Final = note_cut
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -141,7 +154,9 @@ class Observation:
         if self._digest[0] is not state.access:
             self._digest = state.access, digest_of(state.access)
         return {
-            "reached": list(self._up), "version": state.shard_map.version, "is_on": state.access.is_on,
+            "reached": list(self._connected_peers),
+            "version": state.shard_map.version,
+            "is_on": state.access.is_on,
             "access": self._digest[1],
         }
 

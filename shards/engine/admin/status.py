@@ -43,17 +43,24 @@ class Status:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], callers: Mapping[int, Caller],
-        figures: Callable[[], dict[str, Any]], snapshots: Callable[[GroupId], list[dict[str, Any]]],
-        differing: Callable[[], list[dict[str, Any]]], is_ready: Callable[[], bool],
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        connected_peers: Mapping[NodeId, bytes],
+        levels: Mapping[NodeId, Levels],
+        callers: Mapping[int, Caller],
+        figures: Callable[[], dict[str, Any]],
+        snapshots: Callable[[GroupId], list[dict[str, Any]]],
+        differing: Callable[[], list[dict[str, Any]]],
+        is_ready: Callable[[], bool],
     ) -> None:
         """``figures`` returns what the node has counted since its start, by the names in the status.
         ``snapshots`` describes a group's transfers, and ``differing`` the groups whose replicas differ."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._levels: Final = levels
         self._callers: Final = callers
         self._figures: Final = figures

@@ -43,16 +43,23 @@ class Balancer:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        up: Mapping[NodeId, bytes], send: SendToPeer, note: Callable[[str], object], settings: EngineSettings,
-        send_request: SendRequest, unfinished: Callable[[], list[GroupId]],
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        connected_peers: Mapping[NodeId, bytes],
+        send: SendToPeer,
+        note: Callable[[str], object],
+        settings: EngineSettings,
+        send_request: SendRequest,
+        unfinished: Callable[[], list[GroupId]],
     ) -> None:
         """``note`` takes a line for the node's log. ``unfinished`` returns the groups led here that do not
         have the members that they should have."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._send: Final = send
         self._note: Final = note
         self._settings: Final = settings
@@ -148,8 +155,8 @@ class Balancer:
             self._away, self._voters, self._load = {}, {}, {}
 
     def _note_away(self, now_ms: int, cluster: ClusterState) -> None:
-        up, here = self._connected, self._node
-        away = [node for node in cluster.members if node != here and node not in up]
+        connected_peers, here = self._connected, self._node
+        away = [node for node in cluster.members if node != here and node not in connected_peers]
         self._away = {node: self._away.get(node, now_ms) for node in away}
 
     def _ask(self, now_ms: int, cluster: ClusterState) -> None:

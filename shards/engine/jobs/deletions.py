@@ -57,14 +57,16 @@ class Deletions:
     """The deletions that this node carries out."""
 
     __slots__ = (
-        "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_out", "_send_request",
+        "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_outbox", "_send_request",
         "_unsent", "_waiting",
     )
 
-    def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
+    def __init__(
+        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, send_request: SendRequest
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._send_request: Final = send_request
         self._deletions: dict[PrimitiveId, _Deletion] = {}
         self._unsent: deque[tuple[PrimitiveId, int]] = deque()
@@ -142,7 +144,7 @@ class Deletions:
             record = FinishDeletion(
                 *deletion.primitive, deletion.highest if knows_highest else Revision(0)
             )
-            driver.intake.propose(encode_finish_deletion(record), record, NO_REPLY, self._out)
+            driver.intake.propose(encode_finish_deletion(record), record, NO_REPLY, self._outbox)
             self._groups.touch(driver)
 
     def tick(self, now_ms: int) -> None:

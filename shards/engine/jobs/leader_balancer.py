@@ -45,19 +45,32 @@ class LeaderBalancer:
     """Transfers the leaderships of one node."""
 
     __slots__ = (
-        "_cluster", "_connected", "_cut_until_ms", "_disk", "_elsewhere", "_groups", "_leaving", "_next_ms",
-        "_node", "_pass", "_sends_snapshot_to", "_settings", "_transfers", "_up", "heirs",
+        "_cluster",
+        "_connected",
+        "_connected_peers",
+        "_cut_until_ms",
+        "_disk",
+        "_elsewhere",
+        "_groups",
+        "_leaving",
+        "_next_ms",
+        "_node",
+        "_pass",
+        "_sends_snapshot_to",
+        "_settings",
+        "_transfers",
+        "heirs",
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
+        self, node: NodeId, cluster: KnownCluster, groups: Groups, connected_peers: Mapping[NodeId, bytes],
         sends_snapshot_to: Callable[[NodeId], bool],
         settings: EngineSettings, disk: Disk,
     ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._sends_snapshot_to: Final = sends_snapshot_to
         self._settings: Final = settings
         self._disk: Final = disk
@@ -66,7 +79,7 @@ class LeaderBalancer:
         self._pass = 0
         self._elsewhere: dict[GroupId, tuple[int, int]] = {}
         """Groups led here that probably prefer another node: the term, and the pass that first saw it."""
-        self._up: dict[NodeId, tuple[bytes, int]] = {}
+        self._connected_peers: dict[NodeId, tuple[bytes, int]] = {}
         """The boot id of each peer, and since when it has been up."""
         self._transfers: dict[GroupId, tuple[int, int]] = {}
         """When each group was last handed over from here, and how often lately."""
@@ -140,13 +153,15 @@ class LeaderBalancer:
 
     def _note_peers(self, now_ms: int) -> None:
         shard_map = self._cluster.shard_map
-        up: dict[NodeId, tuple[bytes, int]] = {}
+        connected_peers: dict[NodeId, tuple[bytes, int]] = {}
         for node in () if shard_map is None else shard_map.nodes:
             boot_id = self._connected.get(node)
             if boot_id is not None:
-                known = self._up.get(node)
-                up[node] = known if known is not None and known[0] == boot_id else (boot_id, now_ms)
-        self._up = up
+                known = self._connected_peers.get(node)
+                connected_peers[node] = (
+                    known if known is not None and known[0] == boot_id else (boot_id, now_ms)
+                )
+        self._connected_peers = connected_peers
 
     def _find_elsewhere(self) -> None:
         """Finds groups led here that prefer another node. Leaders change in groups that are awake, so it
@@ -173,7 +188,11 @@ class LeaderBalancer:
             is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
             if is_new or now_ms < self._paused_until_ms(group):
                 continue
-            known = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up.get(preferred)
+            known = (
+                None
+                if now_ms < self._cut_until_ms.get(preferred, 0)
+                else self._connected_peers.get(preferred)
+            )
             if known is None or known[1] > settled_ms or self._sends_snapshot_to(preferred):
                 continue
             if driver.transfer(preferred):
@@ -223,9 +242,11 @@ class LeaderBalancer:
     def _successors(self, driver: GroupDriver) -> list[NodeId]:
         """Connected nodes with other voters of the group, in the order of its placement, but those last that
         leave the cluster."""
-        here, up, voters = self._node, self._connected, driver.replica.membership.incoming
+        here, connected_peers, voters = self._node, self._connected, driver.replica.membership.incoming
         nodes = driver.leadership.nodes
-        found = [node for one, node in nodes.items() if one in voters and node != here and node in up]
+        found = [
+            node for one, node in nodes.items() if one in voters and node != here and node in connected_peers
+        ]
         return sorted(found, key=self._leaves)
 
     def _leaves(self, node: NodeId) -> bool:

@@ -20,12 +20,14 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 class PartitionLookups:
     """Sends lookups to the groups that own the primitives' names, and returns their answers."""
 
-    __slots__ = ("_again", "_asked", "_cluster", "_groups", "_next", "_out", "_send_request")
+    __slots__ = ("_again", "_asked", "_cluster", "_groups", "_next", "_outbox", "_send_request")
 
-    def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
+    def __init__(
+        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, send_request: SendRequest
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._send_request: Final = send_request
         self._again: list[tuple[GroupId, int]] = []
         self._asked: dict[int, tuple[GroupId, PartitionLookup]] = {}
@@ -65,9 +67,9 @@ class PartitionLookups:
                 shard_map.salt, lookup.slot, lookup.primitive, lookup.partition, found.partitions
             )
             opened = (found.type, found.config) if is_there else None
-            driver.intake.lookup_answered(lookup.slot, opened, self._out)
+            driver.intake.lookup_answered(lookup.slot, opened, self._outbox)
         elif code == Code.CONDITION:
-            driver.intake.lookup_answered(lookup.slot, None, self._out)
+            driver.intake.lookup_answered(lookup.slot, None, self._outbox)
         else:
             self._again.append((group, lookup.slot))
         self._groups.touch(driver)
@@ -77,7 +79,7 @@ class PartitionLookups:
         if driver is None or not driver.leads:
             return
         if answer[0] in (Code.OK, Code.CONDITION, Code.UNKNOWN_PRIMITIVE):
-            driver.intake.opened(slot, self._out)
+            driver.intake.opened(slot, self._outbox)
         else:
             self._again.append((group, slot))
         self._groups.touch(driver)
@@ -88,5 +90,5 @@ class PartitionLookups:
         for group, slot in again:
             driver = self._groups.all.get(group)
             if driver is not None and driver.leads:
-                driver.intake.lookup_failed(slot, self._out)
+                driver.intake.lookup_failed(slot, self._outbox)
                 self.take(driver)

@@ -25,16 +25,16 @@ _FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
 class Comparisons:
     """What this node logs and reports about users' machines."""
 
-    __slots__ = ("_cluster", "_next", "_node", "_out", "_send_request", "_sent", "_touch", "_unsent")
+    __slots__ = ("_cluster", "_next", "_node", "_outbox", "_send_request", "_sent", "_touch", "_unsent")
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, touch: Callable[[GroupDriver], None], out: Outbox,
+        self, node: NodeId, cluster: KnownCluster, touch: Callable[[GroupDriver], None], outbox: Outbox,
         send_request: SendRequest,
     ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._touch: Final = touch
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._send_request: Final = send_request
         self._next = 0
         self._sent: dict[int, tuple[GroupId, bytes]] = {}
@@ -54,17 +54,17 @@ class Comparisons:
                 if name not in dict(found.digests):
                     self._send(driver.group, encode_compare(record))
             elif driver.leads:
-                driver.intake.propose(encode_compare(record), record, NO_REPLY, self._out)
+                driver.intake.propose(encode_compare(record), record, NO_REPLY, self._outbox)
                 self._touch(driver)
         comparing.due.clear()
         for stopped in comparing.news:
-            self._out.alarm(
+            self._outbox.alarm(
                 f"the machine {stopped.name} of the class {stopped.kind} is stopped, because its replicas "
                 f"came to different results: {stopped.differs}"
             )
         comparing.news.clear()
         for failure in comparing.failures:
-            self._out.alarm(failure)
+            self._outbox.alarm(failure)
         comparing.failures.clear()
 
     def _send(self, group: GroupId, record: bytes) -> None:

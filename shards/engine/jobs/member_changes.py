@@ -37,11 +37,15 @@ class MemberChanges:
     )
 
     def __init__(
-        self, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes], send_request: SendRequest,
+        self,
+        cluster: KnownCluster,
+        groups: Groups,
+        connected_peers: Mapping[NodeId, bytes],
+        send_request: SendRequest,
     ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._send_request: Final = send_request
         self._unfinished: dict[GroupId, None] = {}
         self._asked_ms: dict[GroupId, int] = {}
@@ -116,12 +120,12 @@ class MemberChanges:
     def _caught_up(self, driver: GroupDriver) -> dict[ReplicaId, NodeId]:
         """The connected replicas that lack few entries, with their nodes. A few may be large, or all the data
         that there is, so they must be newer than this step."""
-        replica, up = driver.replica, self._connected
+        replica, connected_peers = driver.replica, self._connected
         newer = replica.last_index - self._committed.setdefault(driver.group, replica.commit)
         lag = min(TRANSFER_LAG_ENTRIES, max(newer, 0))
         return {
             member: node for member, node in driver.leadership.nodes.items()
-            if member == replica.id or (node in up and replica.is_up_to_date(member, lag))
+            if member == replica.id or (node in connected_peers and replica.is_up_to_date(member, lag))
         }
 
     def _hand_over(

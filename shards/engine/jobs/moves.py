@@ -29,17 +29,25 @@ class Moves:
     """The moves under way on this node."""
 
     __slots__ = (
-        "_cluster", "_frozen", "_groups", "_looks", "_now_ms", "_out", "_running", "_send_request", "_sender",
+        "_cluster",
+        "_frozen",
+        "_groups",
+        "_looks",
+        "_now_ms",
+        "_outbox",
+        "_running",
+        "_send_request",
+        "_sender",
         "ended",
     )
 
     def __init__(
-        self, cluster: KnownCluster, groups: Groups, out: Outbox, settings: EngineSettings,
+        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, settings: EngineSettings,
         send_request: SendRequest,
     ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._sender: Final = MoveSender(settings, send_request)
         self._running: dict[int, OutgoingMove] = {}
         self._frozen: dict[GroupId, None] = {}
@@ -75,7 +83,7 @@ class Moves:
         self._groups.touch(driver)
         for move in driver.intake.held.moves:
             if move not in driver.applier.frozen and move not in self._running:
-                driver.intake.resume(move, self._out)  # A former leader had logged the end of the move.
+                driver.intake.resume(move, self._outbox)  # A former leader had logged the end of the move.
         self._looks = True
 
     def state_changed(self) -> None:
@@ -149,5 +157,5 @@ class Moves:
     def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
         epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}
         self._running[move.id] = OutgoingMove(
-            self._cluster, self._groups, self._out, driver, move, epochs, self._sender
+            self._cluster, self._groups, self._outbox, driver, move, epochs, self._sender
         )

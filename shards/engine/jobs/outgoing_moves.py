@@ -91,12 +91,12 @@ class OutgoingMove:
 
     __slots__ = (
         "_activates", "_again_ms", "_asked", "_attempts", "_cluster", "_driver", "_epochs", "_export",
-        "_flush", "_groups", "_out", "_passed", "_repeats", "_rest_rows", "_sender", "_times", "_tries",
+        "_flush", "_groups", "_outbox", "_passed", "_repeats", "_rest_rows", "_sender", "_times", "_tries",
         "_unacknowledged", "attempt", "id", "phase", "slots", "source", "target", "term",
     )
 
     def __init__(
-        self, cluster: KnownCluster, groups: Groups, out: Outbox, driver: GroupDriver, move: SlotMove,
+        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, driver: GroupDriver, move: SlotMove,
         epochs: dict[int, int], sender: MoveSender,
     ) -> None:
         """``epochs``: those of the slots, by the version of group 0's state that lists the move."""
@@ -109,7 +109,7 @@ class OutgoingMove:
         self.phase = Phase.COPY
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._driver: Final = driver
         self._epochs: Final = epochs
         self._sender: Final = sender
@@ -139,7 +139,7 @@ class OutgoingMove:
         if frozen is not None:  # By a former leader.
             self.attempt = frozen.attempt
             self.phase = Phase.REFUSE
-            driver.intake.hold(self.id, self.slots, self._out)
+            driver.intake.hold(self.id, self.slots, self._outbox)
 
     @property
     def is_led(self) -> bool:
@@ -184,13 +184,13 @@ class OutgoingMove:
             return
         if state.shard_map.group(self.slots[0]) != self.source:
             if self.phase != Phase.RELEASE:
-                self._driver.intake.left(self.id, self.slots, self._out)
+                self._driver.intake.left(self.id, self.slots, self._outbox)
                 self._report(now_ms)
                 self._enter(Phase.RELEASE)
         elif self.id in self._driver.applier.frozen:
             self._enter(Phase.THAW)  # Only after the target has refused does a leader end a move like this.
         else:
-            self._driver.intake.resume(self.id, self._out)
+            self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.DONE)
 
     def _report(self, now_ms: int) -> None:
@@ -198,7 +198,7 @@ class OutgoingMove:
         if self.phase == Phase.PUBLISH and self._times[-1]:
             times = [*self._times, now_ms]
             freeze, rest, activate, publish = (after - before for before, after in pairwise(times))
-            self._out.note(
+            self._outbox.note(
                 f"group {self.source} gave {len(self.slots)} slots to group {self.target}; they paused for "
                 f"{now_ms - times[0]} ms: "
                 f"freeze {freeze}, copy {rest}, activate {activate}, publish {publish}"
@@ -308,7 +308,7 @@ class OutgoingMove:
         self._enter(Phase.FREEZE)
         self._times[0], self._times[-1] = now_ms, 0
         self._driver.leases.unconfirmed.clear()
-        self._driver.intake.hold(self.id, self.slots, self._out)
+        self._driver.intake.hold(self.id, self.slots, self._outbox)
         self._log(MoveStep.FREEZE, self.source, 0, encode_slots(self._epochs))
 
     def _finish(self, now_ms: int) -> None:
@@ -348,7 +348,7 @@ class OutgoingMove:
                 self._times[1] = now_ms
                 self._enter(Phase.FINISH)
             else:  # The state of group 0 here is old, or another move has frozen one of the slots.
-                self._driver.intake.resume(self.id, self._out)
+                self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
         elif self.phase == Phase.PUBLISH:
             self._again_ms = now_ms + PUBLISHED_MS
@@ -365,7 +365,7 @@ class OutgoingMove:
         elif self.phase == Phase.THAW:
             frozen = self._driver.applier.frozen.get(self.id)
             if frozen is None:
-                self._driver.intake.resume(self.id, self._out)
+                self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
             else:  # By another attempt.
                 self.attempt = frozen.attempt
@@ -407,7 +407,7 @@ class OutgoingMove:
         """Repeats a request that had no effect, or whose outcome is unknown: at first at once, since another
         leader may be known by now."""
         if self.phase == Phase.FREEZE:  # It was not logged, unless the leadership is lost.
-            self._driver.intake.resume(self.id, self._out)
+            self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.COPY)
         elif chunk == _ACTIVATION:
             self._activates = False

@@ -102,15 +102,23 @@ class ReplicaComparisons:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
-        up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], alarm: Callable[[str], object],
-        settings: EngineSettings, disk: Disk, send_request: SendRequest,
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        boot_id: bytes,
+        connected_peers: Mapping[NodeId, bytes],
+        levels: Mapping[NodeId, Levels],
+        alarm: Callable[[str], object],
+        settings: EngineSettings,
+        disk: Disk,
+        send_request: SendRequest,
     ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._boot_id: Final = boot_id
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._levels: Final = levels
         self._alarm: Final = alarm
         self._settings: Final = settings
@@ -214,8 +222,8 @@ class ReplicaComparisons:
         return node == self._node or (levels is not None and levels.highest >= LEVEL_OF_WINDOWS)
 
     def _boots(self, nodes: Iterable[NodeId]) -> dict[NodeId, bytes]:
-        up = self._connected
-        return {node: up.get(node, b"") for node in nodes}
+        connected_peers = self._connected
+        return {node: connected_peers.get(node, b"") for node in nodes}
 
     # --- What arrives -------------------------------------------------------------------------------
 

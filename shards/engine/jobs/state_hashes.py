@@ -81,16 +81,24 @@ class StateHashes:
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
-        up: Mapping[NodeId, bytes], send: SendToPeer, settings: EngineSettings, send_request: SendRequest,
-        comparisons: PacedHashes, answer: Answer,
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        boot_id: bytes,
+        connected_peers: Mapping[NodeId, bytes],
+        send: SendToPeer,
+        settings: EngineSettings,
+        send_request: SendRequest,
+        comparisons: PacedHashes,
+        answer: Answer,
     ) -> None:
         """``comparisons``: those that nobody has asked for. ``answer`` answers a client's request."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._boot_id: Final = boot_id
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._send: Final = send
         self._settings: Final = settings
         self._send_request: Final = send_request

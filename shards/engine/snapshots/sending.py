@@ -72,21 +72,21 @@ class OutgoingSnapshot:
         """Whether there is another part, and fewer than ``window_bytes`` are unacknowledged."""
         return self._walk is not None and self._window_bytes < window_bytes
 
-    def send(self, term: Term, part_bytes: int, out: Outbox) -> int:
+    def send(self, term: Term, part_bytes: int, outbox: Outbox) -> int:
         """Sends the next part. Returns its size, which exceeds ``part_bytes`` by at most a row. ``term`` is
         the leader's."""
         part = self._make(part_bytes)
         self._window.append((self._next, part))
         self._window_bytes += len(part)
         self.sent_bytes += len(part)
-        self._send(term, self._next, part, out)
+        self._send(term, self._next, part, outbox)
         self._next += 1
         return len(part)
 
-    def send_again(self, term: Term, out: Outbox) -> None:
+    def send_again(self, term: Term, outbox: Outbox) -> None:
         """Sends the unacknowledged parts over a new connection: the old one may have lost them."""
         for number, part in self._window:
-            self._send(term, number, part, out)
+            self._send(term, number, part, outbox)
 
     def acknowledged(self, number: int, now_ms: int) -> None:
         """The receiver has stored every part before ``number``."""
@@ -95,12 +95,12 @@ class OutgoingSnapshot:
             self._window_bytes -= len(window.popleft()[1])
             self.progress_ms = now_ms
 
-    def _send(self, term: Term, number: int, part: bytes, out: Outbox) -> None:
+    def _send(self, term: Term, number: int, part: bytes, outbox: Outbox) -> None:
         message = Message(
             MessageKind.SNAPSHOT, self._sender, self.receiver, term, index=self.index, log_term=self._term,
             context=self.transfer, hint=Index(number),
         )
-        out.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
+        outbox.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
 
     def _make(self, part_bytes: int) -> bytes:
         if self._head is not None:
@@ -119,12 +119,12 @@ class SnapshotSender:
     """Every snapshot that this node sends."""
 
     def __init__(
-        self, groups: Groups, boot_id: bytes, up: Mapping[NodeId, bytes], out: Outbox,
+        self, groups: Groups, boot_id: bytes, connected_peers: Mapping[NodeId, bytes], outbox: Outbox,
         settings: EngineSettings, store: StoredGroups,
     ) -> None:
         self._groups: Final = groups
-        self._connected: Final = up
-        self._out: Final = out
+        self._connected: Final = connected_peers
+        self._outbox: Final = outbox
         self._settings: Final = settings
         self._store: Final = store
         self._last_transfer = int.from_bytes(boot_id[:8], "big")
@@ -201,7 +201,7 @@ class SnapshotSender:
             if sending.node == node and sending.boot_id != boot_id:
                 self._fail(now_ms, key, 0)
             elif sending.node == node and driver.leads:
-                sending.send_again(driver.replica.term, self._out)
+                sending.send_again(driver.replica.term, self._outbox)
 
     def wake_in_ms(self, now_ms: int) -> int:
         """How long the next round can wait, if nothing arrives."""
@@ -240,13 +240,15 @@ class SnapshotSender:
 
     def _send_part(self, now_ms: int) -> None:
         """Sends one part, if it is due; the transfers take turns."""
-        settings, out = self._settings, self._out
+        settings, outbox = self._settings, self._outbox
         for key, sending in list(self._sending.items()):
             driver = self._groups.all[key[0]]
             if not driver.leads:
                 del self._sending[key]
             elif not self._pace.wait_ms(now_ms) and self._may_send(sending):
-                self._pace.took(now_ms, sending.send(driver.replica.term, settings.snapshot_part_bytes, out))
+                self._pace.took(
+                    now_ms, sending.send(driver.replica.term, settings.snapshot_part_bytes, outbox)
+                )
                 self._sending[key] = self._sending.pop(key)
                 break
 
@@ -274,7 +276,7 @@ class SnapshotSender:
             self._groups.touch(driver)
         elif reply.taken == Taken.REFUSED:
             self._refused[key] = reply.text
-            self._out.note(
+            self._outbox.note(
                 f"node {node} refused a snapshot of group {reply.group}: {reply.text}"
             )
             self._fail(now_ms, key, settings.snapshot_silence_ms)

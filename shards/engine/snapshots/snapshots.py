@@ -25,12 +25,12 @@ class Snapshots:
     """The node's sender and receiver of snapshots, and what clients read for backups."""
 
     def __init__(
-        self, groups: Groups, boot_id: bytes, up: Mapping[NodeId, bytes], out: Outbox,
+        self, groups: Groups, boot_id: bytes, connected_peers: Mapping[NodeId, bytes], outbox: Outbox,
         settings: EngineSettings, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
     ) -> None:
-        self._sender: Final = SnapshotSender(groups, boot_id, up, out, settings, store)
+        self._sender: Final = SnapshotSender(groups, boot_id, connected_peers, outbox, settings, store)
         self._receiver: Final = SnapshotReceiver(
-            groups.all, out.peer, out.note, settings, store.log, writer, reopen
+            groups.all, outbox.peer, outbox.note, settings, store.log, writer, reopen
         )
         self.backups: Final = Backups(groups, settings, store)
 

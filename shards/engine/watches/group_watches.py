@@ -259,7 +259,7 @@ class GroupWatches:
 
     # --- The round ------------------------------------------------------------------------------------------
 
-    def round(self, now_ms: int, out: Outbox) -> list[tuple[ServedWatch, int, str]]:
+    def round(self, now_ms: int, outbox: Outbox) -> list[tuple[ServedWatch, int, str]]:
         """Sends new events. Returns the streams that must end, each with a code and a text. End them before
         :meth:`send_watermarks`: once a slot has left, the group's revisions say nothing about its events."""
         ended: list[tuple[ServedWatch, int, str]] = []
@@ -267,7 +267,7 @@ class GroupWatches:
             self.moved(self.driver)
         events = self.driver.applying.take_events()
         if events:
-            self._push(events, out, ended)
+            self._push(events, outbox, ended)
         frozen = tuple(self._applier.frozen)
         if self._applier.ownership_version != self._version or frozen != self._frozen:
             self._frozen = frozen
@@ -276,7 +276,7 @@ class GroupWatches:
         if self._unconfirmed:
             self._resume_opened()
         if self._lagging:
-            self._read(out, ended)
+            self._read(outbox, ended)
         return ended
 
     def has_more(self) -> bool:
@@ -296,7 +296,10 @@ class GroupWatches:
                     ended.append((stream, Code.WRONG_SLOT, "the slot moved"))
 
     def _push(
-        self, events: list[tuple[bytes, bytes, bytes]], out: Outbox, ended: list[tuple[ServedWatch, int, str]]
+        self,
+        events: list[tuple[bytes, bytes, bytes]],
+        outbox: Outbox,
+        ended: list[tuple[ServedWatch, int, str]],
     ) -> None:
         """Sends newly applied events to the covered streams that want them."""
         by_target: dict[bytes, list[Event]] = {}
@@ -318,7 +321,7 @@ class GroupWatches:
                         for stream in list(streams):
                             self._fall_behind(stream, self._revision)
                     elif wanted:
-                        self._send_events(list(streams), [wire.encoded(flags) for wire in wanted], out)
+                        self._send_events(list(streams), [wire.encoded(flags) for wire in wanted], outbox)
             if found[-1].kind == EventKind.DELETED:
                 # Streams that lag end as well: there is no history left to read.
                 for stream in watched.streams:
@@ -326,10 +329,10 @@ class GroupWatches:
                     self._unconfirmed.pop(stream, None)
                     ended.append((stream, Code.UNKNOWN_PRIMITIVE, "the primitive was deleted"))
 
-    def _send_events(self, streams: Iterable[ServedWatch], parts: list[bytes], out: Outbox) -> None:
+    def _send_events(self, streams: Iterable[ServedWatch], parts: list[bytes], outbox: Outbox) -> None:
         size = sum(map(len, parts))
         pieces = [Piece(events) for events in _pieces(parts)]
-        pushed, event_bytes = self._pushed, out.event_bytes
+        pushed, event_bytes = self._pushed, outbox.event_bytes
         for stream in streams:
             watch, connection = stream.request.watch, stream.connection
             sent = event_bytes.get(connection, 0)
@@ -339,7 +342,7 @@ class GroupWatches:
             stream.credit -= size
             event_bytes[connection] = sent + size
             for piece in pieces:
-                out.client(connection, piece.frame(watch))
+                outbox.client(connection, piece.frame(watch))
             pushed[connection] = None
 
     # --- Streams that are not covered -----------------------------------------------------------------------
@@ -387,7 +390,7 @@ class GroupWatches:
         revision, _ = EVENT_ID.unpack(stream.cursor)
         return self._applier.deleted_behind(stream.watched.key[0], revision)
 
-    def _read(self, out: Outbox, ended: list[tuple[ServedWatch, int, str]]) -> None:
+    def _read(self, outbox: Outbox, ended: list[tuple[ServedWatch, int, str]]) -> None:
         """Reads the history for lagging streams, in turns, within the limits of one round."""
         bytes_left, events_left = ROUND_BYTES, ROUND_EVENTS
         for stream in list(self._lagging):
@@ -411,7 +414,7 @@ class GroupWatches:
                 )
                 ended.append((stream, Code.COMPACTED, text))
                 continue
-            sent, passed, deleted = self._slice(stream, history, out)
+            sent, passed, deleted = self._slice(stream, history, outbox)
             bytes_left -= sent
             events_left -= passed + 1
             if deleted:
@@ -420,7 +423,7 @@ class GroupWatches:
                 del self._lagging[stream]
                 self._lagging[stream] = None
 
-    def _slice(self, stream: ServedWatch, history: History, out: Outbox) -> tuple[int, int, bool]:
+    def _slice(self, stream: ServedWatch, history: History, outbox: Outbox) -> tuple[int, int, bool]:
         """Sends one slice of the history. Returns the bytes sent, the events read, and whether the last one
         deleted the primitive."""
         filter, flags = stream.variant
@@ -443,7 +446,9 @@ class GroupWatches:
             is_deleted = event.kind == EventKind.DELETED
         if parts:
             stream.credit -= size
-            out.client(stream.connection, encode_events(encode_part(stream.request.watch, b"".join(parts))))
+            outbox.client(
+                stream.connection, encode_events(encode_part(stream.request.watch, b"".join(parts)))
+            )
             self._pushed[stream.connection] = None
         if is_done and not is_deleted:
             self._cover(stream)
@@ -451,13 +456,13 @@ class GroupWatches:
 
     # --- Watermarks -----------------------------------------------------------------------------------------
 
-    def send_watermarks(self, now_ms: int, out: Outbox) -> None:
+    def send_watermarks(self, now_ms: int, outbox: Outbox) -> None:
         """Sends the group's watermark, up to which covered streams are complete. Connections that get a
         message in this round anyway get it now. The others need a packet each, so the interval grows with
         their number."""
         for connection, marks in self._watermarks.items():
             for at in range(0, len(marks), MARKS_A_FRAME_MAX):
-                out.client(connection, encode_watermarks(marks[at : at + MARKS_A_FRAME_MAX]))
+                outbox.client(connection, encode_watermarks(marks[at : at + MARKS_A_FRAME_MAX]))
         self._watermarks.clear()
         revision, connections = self._revision, self._connections
         if revision == self._last_watermark or not connections:
@@ -469,11 +474,11 @@ class GroupWatches:
             self._next_watermark_ms = now_ms + len(connections) // CONNECTIONS_A_MS
             self._last_watermark = revision
             for connection in connections:
-                out.client(connection, frame)
+                outbox.client(connection, frame)
         else:
-            for connection in {**self._pushed, **dict.fromkeys(out.answering())}:
+            for connection in {**self._pushed, **dict.fromkeys(outbox.answering())}:
                 if connection in connections:
-                    out.client(connection, frame)
+                    outbox.client(connection, frame)
         self._pushed.clear()
 
 

@@ -45,18 +45,31 @@ class NodeWatches:
     """All watches of a node."""
 
     __slots__ = (
-        "_asked", "_caller_of", "_connections", "_groups", "_name_of", "_next", "_noted_us", "_out", "_over",
-        "_send_request", "_settings", "_ticks", "_watched", "lost", "streams",
+        "_asked",
+        "_caller_of",
+        "_connections",
+        "_groups",
+        "_name_of",
+        "_next",
+        "_noted_us",
+        "_outbox",
+        "_over",
+        "_send_request",
+        "_settings",
+        "_ticks",
+        "_watched",
+        "lost",
+        "streams",
     )
 
     def __init__(
-        self, groups: Groups, out: Outbox, settings: EngineSettings, name_of: Callable[[int], str],
+        self, groups: Groups, outbox: Outbox, settings: EngineSettings, name_of: Callable[[int], str],
         caller_of: Callable[[int], Caller], over: Callable[[], Mapping[PrimitiveId, Over]],
         send_request: SendRequest,
     ) -> None:
         """``over`` returns the primitives whose namespace has reached a quota."""
         self._groups: Final = groups
-        self._out: Final = out
+        self._outbox: Final = outbox
         self._settings: Final = settings
         self._name_of: Final = name_of
         self._caller_of: Final = caller_of
@@ -93,9 +106,9 @@ class NodeWatches:
             raise ProtocolError(f"the connection already has a watch with id {request.watch}")
         refusal = self._refusal(0 if mine is None else len(mine), request)
         if refusal is not None:
-            self._out.client(connection, ended_frame(request.watch, *refusal))
-            if refusal[0] == Code.QUOTA and self._out.over_quota is not None:
-                self._out.over_quota(connection, refusal[1])
+            self._outbox.client(connection, ended_frame(request.watch, *refusal))
+            if refusal[0] == Code.QUOTA and self._outbox.over_quota is not None:
+                self._outbox.over_quota(connection, refusal[1])
             return
         driver = self._groups.all[GroupId(request.group)]
         group = self._watched.get(driver.group)
@@ -107,7 +120,7 @@ class NodeWatches:
         self._connections.setdefault(connection, {})[request.watch] = group, stream
         self.streams += 1
         revision = request.complete_up_to(driver.applier.revision)
-        self._out.client(
+        self._outbox.client(
             connection, encode_control(FrameKind.WATCHING, [request.watch, driver.group, revision])
         )
         self._ask_if_unknown(group, stream.watched)
@@ -165,7 +178,7 @@ class NodeWatches:
     def _end(self, group: GroupWatches, stream: ServedWatch, code: int, text: str) -> None:
         mine = self._connections.get(stream.connection)
         if mine is not None and mine.pop(stream.request.watch, None) is not None:
-            self._out.client(stream.connection, ended_frame(stream.request.watch, code, text))
+            self._outbox.client(stream.connection, ended_frame(stream.request.watch, code, text))
             self._drop(group, stream)
             if code == Code.COMPACTED:
                 self._note_lost(stream.connection)
@@ -173,11 +186,11 @@ class NodeWatches:
     def _note_lost(self, connection: int) -> None:
         """Tells the operator whose watch has ended, so that the program can be found."""
         self.lost += 1
-        now_us = self._out.counts.round_us
+        now_us = self._outbox.counts.round_us
         if now_us - self._noted_us >= NOTE_US:
             self._noted_us = now_us
             name, host = self._name_of(connection), self._caller_of(connection).address
-            self._out.note(
+            self._outbox.note(
                 f"a watch of the client {name!r} at {host or 'this node'} has ended: it read its events too "
                 f"slowly, or came back too late ({self.lost} since the start)"
             )
@@ -199,9 +212,9 @@ class NodeWatches:
                 continue
             if driver is not group.driver:
                 group.moved(driver)
-            for stream, code, text in group.round(now_ms, self._out):
+            for stream, code, text in group.round(now_ms, self._outbox):
                 self._end(group, stream, code, text)
-            group.send_watermarks(now_ms, self._out)
+            group.send_watermarks(now_ms, self._outbox)
             if group.has_more():
                 self._groups.touch(driver)
 

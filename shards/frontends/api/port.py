@@ -100,4 +100,6 @@ class GrpcPort:
         cluster, peers, node = self._engine.cluster, self._engine.forwarding, NodeId(welcome.node_id)
         if cluster is not None and cluster.level >= LEVEL_OF_CALLERS:  # No older release can run in it.
             return True
-        return peers.up.get(node) == welcome.boot_id and peers.levels[node].know(LEVEL_OF_CALLERS)
+        return peers.connected_peers.get(node) == welcome.boot_id and peers.levels[node].know(
+            LEVEL_OF_CALLERS
+        )

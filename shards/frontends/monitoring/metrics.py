@@ -166,7 +166,7 @@ def _lags(now: Measurement) -> list[Sample]:
 
 
 def _connected(now: Measurement) -> list[Sample]:
-    up = now.engine.forwarding.up
+    up = now.engine.forwarding.connected_peers
     return [((name,), int(node in up)) for node, name in now.names.items()]
 
 

@@ -199,7 +199,7 @@ class Applying:
             self.taken_cost += ENTRY_COST + len(entry.data)
         self._to_apply.extend(committed)
 
-    def apply(self, now_ms: int, led_term: Term, out: Outbox, budget: int) -> Membership | None:
+    def apply(self, now_ms: int, led_term: Term, outbox: Outbox, budget: int) -> Membership | None:
         """Applies waiting entries, up to one that asks for a state hash, or that must find everything
         written, and about as many as ``budget`` allows. ``led_term`` is the term that this replica leads, or
         0. Returns the new membership if an entry changes it."""
@@ -219,9 +219,9 @@ class Applying:
             del entries[0]
             if entry.kind == EntryKind.NORMAL:
                 timer_rows = self.applier.timer_rows
-                self._apply_entry(entry, now_ms, out)
+                self._apply_entry(entry, now_ms, outbox)
                 budget -= TIMER_ROW_COST * (self.applier.timer_rows - timer_rows)
-                out.answer_early()
+                outbox.answer_early()
             elif entry.kind == EntryKind.NO_OP:
                 self.waiters.no_ops += entry.term == led_term
             elif entry.kind != EntryKind.EMPTY:
@@ -272,12 +272,12 @@ class Applying:
             raise StoreDamaged(f"group {self._group}: entry {entry}: {error}") from error
         raise StoreDamaged(f"group {self._group}: {entry} is of unknown kind {entry.kind}")
 
-    def _apply_entry(self, entry: Entry, now_ms: int, out: Outbox) -> None:
+    def _apply_entry(self, entry: Entry, now_ms: int, outbox: Outbox) -> None:
         self.applied_bytes += len(entry.data)
-        out.counts.entries += 1
+        outbox.counts.entries += 1
         proposed = self.waiters.pop(entry.index)
         if proposed is not None and proposed.term != entry.term:
-            self.lose(proposed.origins, out)
+            self.lose(proposed.origins, outbox)
             proposed = None
         try:
             applied = self.applier.apply(entry.data, None if proposed is None else proposed.records)
@@ -288,17 +288,17 @@ class Applying:
             if len(answers) != len(records):
                 raise InvariantViolation(f"{len(answers)} answers to {len(records)} records")
             proposed.committed_us = self._committed_us
-            out.counts.applied(self._group, proposed, answers)
+            outbox.counts.applied(self._group, proposed, answers)
             for at, answer in enumerate(answers):
                 record, origin = records[at], origins[at]
                 if answer is not None:
-                    out.answer(origin, answer)
+                    outbox.answer(origin, answer)
                 elif isinstance(record, Command):
                     self.waiters.add_deferred(self.applier.registration(record), record, origin)
                 if type(record) is not Command:
                     self._applied_own(record, answer, now_ms)
         if applied.deferred or applied.ended:
-            self._resolve(applied, out)
+            self._resolve(applied, outbox)
         if self.applier.closed:
             self._close(now_ms)
         if applied.events:
@@ -319,25 +319,25 @@ class Applying:
             self._leases.closing(now_ms, number)
         self.applier.closed.clear()
 
-    def _resolve(self, applied: Applied, out: Outbox) -> None:
+    def _resolve(self, applied: Applied, outbox: Outbox) -> None:
         """Sends deferred replies, and answers the requests of sessions that ended."""
         for number, slot, sequence, answer in applied.deferred:
             for origin in self.waiters.pop_deferred(number, slot, sequence):
-                out.answer(origin, answer)
+                outbox.answer(origin, answer)
         for number in applied.ended:
             self._leases.ended(number)
             for origin in self.waiters.pop_session(number):
-                out.answer(origin, _SESSION_LOST)
+                outbox.answer(origin, _SESSION_LOST)
 
     def take_events(self) -> list[tuple[bytes, bytes, bytes]]:
         """Returns the events of watched partitions since the last call: target, event id and row of each."""
         events, self._events = self._events, []
         return events
 
-    def lose(self, origins: Sequence[Origin], out: Outbox) -> None:
+    def lose(self, origins: Sequence[Origin], outbox: Outbox) -> None:
         """Answers that this replica cannot tell whether the requests took effect."""
         for origin in origins:
-            out.answer(origin, _LOST)
+            outbox.answer(origin, _LOST)
 
     # --- Writing state ------------------------------------------------------------------------------
 

@@ -232,16 +232,16 @@ class GroupDriver:
         self.is_halted = self.reads.is_halted = True
         self.applying.discard()
 
-    def close(self, out: Outbox) -> None:
+    def close(self, outbox: Outbox) -> None:
         """Stops this driver for good, because its replica is to be destroyed. Refuses all requests that wait.
         """
-        self._leadership_lost(out)
-        self.reads.close(out)
+        self._leadership_lost(outbox)
+        self.reads.close(outbox)
         self.halt()
 
     # --- What to write and send ---------------------------------------------------------------------
 
-    def advance(self, now_ms: int, out: Outbox, batch: Batch, stalled: bool) -> SyncWait | None:
+    def advance(self, now_ms: int, outbox: Outbox, batch: Batch, stalled: bool) -> SyncWait | None:
         """Proposes the queued records, and hands out what consensus wants written and sent.
 
         ``stalled``: the store holds back earlier writes, so nothing may be read from it.
@@ -250,7 +250,7 @@ class GroupDriver:
             return None
         replica = self.replica
         if (replica.term if replica.role == Role.LEADER else 0) != self.leadership.term:
-            self._role_changed(now_ms, out)
+            self._role_changed(now_ms, outbox)
         if self.leadership.term:
             holds_requests = bool(self.intake.held.slots)
             self._uptime.check(now_ms, self.applying.applied, self._written, holds_requests=holds_requests)
@@ -260,7 +260,7 @@ class GroupDriver:
                 self.intake.use_stored_values()
             if self.intake.proposals and not self.intake.has_expected_values:
                 self.intake.proposals.enter(
-                    replica, self._log_time.now_ms(now_ms), self.applying.waiters, out.counts.round_us,
+                    replica, self._log_time.now_ms(now_ms), self.applying.waiters, outbox.counts.round_us,
                     self._levels.of_entries,
                 )
             self.reads.linearizable.begin(replica)
@@ -268,7 +268,7 @@ class GroupDriver:
         if ready is None:
             return None
         for message in ready.messages:
-            self._send(message, out)
+            self._send(message, outbox)
         last = self._written if ready.entries else Index(0)
         if ready.entries:
             if self._levels.cluster < LEVEL:
@@ -276,34 +276,34 @@ class GroupDriver:
             self._note_timed(ready.entries)
             if self.leadership.term:
                 for entry in ready.entries:
-                    self.applying.waiters.written(entry.index, out.counts.round_us)
+                    self.applying.waiters.written(entry.index, outbox.counts.round_us)
             batch.append(self.group, ready.entries, last)
             last = self._written = ready.entries[-1].index
         if ready.hard_state is not None:
             batch.hard_state(self.group, ready.hard_state)
         if ready.committed:
-            self.applying.take(ready.committed, out.counts.round_us)
+            self.applying.take(ready.committed, outbox.counts.round_us)
         unproven: Sequence[ReadState] | None = None
         if ready.reads:
             if self.reads_need_sync:
                 unproven = ready.reads
             else:
-                self._confirm(ready.reads, out)
+                self._confirm(ready.reads, outbox)
         for context in ready.lost_reads:
-            self.reads.refuse(self.reads.linearizable.lost(context), out)
+            self.reads.refuse(self.reads.linearizable.lost(context), outbox)
         if ready.must_sync or unproven is not None:
             term = ready.entries[-1].term if ready.entries else Term(0)
             return SyncWait(self, ready.messages_after_sync, term, last, unproven)
         return None
 
-    def _confirm(self, reads: Sequence[ReadState], out: Outbox) -> None:
+    def _confirm(self, reads: Sequence[ReadState], outbox: Outbox) -> None:
         """Lets the reads of these ReadIndex rounds go on."""
         for context, index in reads:
             for proof in self.reads.linearizable.confirmed(context, index):
                 if proof.node == self._node:
                     self.reads.follower.round_confirmed(proof.number, index)
                 else:
-                    out.peer(proof.node, Priority.LOG, encode_read_reply(self.group, proof.number, index))
+                    outbox.peer(proof.node, Priority.LOG, encode_read_reply(self.group, proof.number, index))
 
     def _note_timed(self, entries: Sequence[Entry]) -> None:
         """Remembers the last of these entries that carries a log time."""
@@ -336,25 +336,25 @@ class GroupDriver:
             if entry.kind == EntryKind.NORMAL:
                 self._levels.heard(level_of_entry(entry.data))
 
-    def synced(self, wait: SyncWait, out: Outbox) -> bool:
+    def synced(self, wait: SyncWait, outbox: Outbox) -> bool:
         """Handles the sync of a round that this group wrote in. Returns whether this round has something to
         do because of it."""
         if self.is_halted:
             return False
         for message in wait.messages:
-            self._send(message, out)
+            self._send(message, outbox)
         if wait.last:
             self.replica.synced(wait.term, wait.last)
-            self.applying.waiters.synced(wait.last, out.counts.round_us)
+            self.applying.waiters.synced(wait.last, outbox.counts.round_us)
         if wait.reads is not None:
-            self._confirm(wait.reads, out)
+            self._confirm(wait.reads, outbox)
             return True
         return self.replica.has_work
 
-    def _send(self, message: Message, out: Outbox) -> None:
+    def _send(self, message: Message, outbox: Outbox) -> None:
         node = self.leadership.nodes.get(message.receiver)
         if node is not None:
-            out.raft(node, self.group, message)
+            outbox.raft(node, self.group, message)
 
     def _propose_expiries(self, now_ms: int) -> None:
         """Proposes records that fire expired timers and end expired sessions."""
@@ -375,16 +375,16 @@ class GroupDriver:
 
     # --- Leadership ---------------------------------------------------------------------------------
 
-    def _role_changed(self, now_ms: int, out: Outbox) -> None:
+    def _role_changed(self, now_ms: int, outbox: Outbox) -> None:
         if self.leadership.term:
-            out.counts.leaderships_lost += 1
-            self._leadership_lost(out)
+            outbox.counts.leaderships_lost += 1
+            self._leadership_lost(outbox)
         replica = self.replica
         if replica.role != Role.LEADER:
             return
         self.leadership.term = replica.term
-        out.counts.elected += 1
-        out.counts.won.add(self.group)
+        outbox.counts.elected += 1
+        outbox.counts.won.add(self.group)
         # The leader's own first entry is not written yet. All earlier ones are: its vote request waited for
         # that.
         previous = self.leadership.inherited = self._written
@@ -399,14 +399,14 @@ class GroupDriver:
         for number in self.applier.closing:
             self.leases.closing(now_ms, number)
         for move, frozen in self.applier.frozen.items():
-            self.intake.hold(move, frozen.slots, out)
+            self.intake.hold(move, frozen.slots, outbox)
             self.applying.has_moved = True  # The engine looks at the move.
         self.preferred_until_ms = 0
 
-    def _leadership_lost(self, out: Outbox) -> None:
-        self.intake.clear(out)
-        self.applying.lose(self.applying.waiters.clear(), out)
-        self.reads.clear(out)
+    def _leadership_lost(self, outbox: Outbox) -> None:
+        self.intake.clear(outbox)
+        self.applying.lose(self.applying.waiters.clear(), outbox)
+        self.reads.clear(outbox)
         self.leases.deposed()
         self.applying.firing = self._has_due_timers = False
         self.leadership.term = Term(0)
@@ -501,11 +501,11 @@ class GroupDriver:
             due_ms = at_ms if due_ms is None else min(due_ms, at_ms)
         return due_ms
 
-    def apply(self, now_ms: int, out: Outbox, budget: int) -> bool:
+    def apply(self, now_ms: int, outbox: Outbox, budget: int) -> bool:
         """Applies committed entries, up to one that asks for a state hash, and about ``budget`` bytes of
         commands. Returns whether one has changed the group's membership."""
         was_firing = self.applying.firing
-        membership = self.applying.apply(now_ms, self.leadership.term, out, budget)
+        membership = self.applying.apply(now_ms, self.leadership.term, outbox, budget)
         if was_firing and not self.applying.firing:
             self._fired()
         self.replica.applied_to(self.applying.applied)
@@ -532,12 +532,12 @@ class GroupDriver:
             unneeded = self.replica.unneeded_by(others) if self.leadership.term else None
             self._log_cut.cut(batch, settings, unneeded)
 
-    def serve(self, now_ms: int, out: Outbox) -> None:
+    def serve(self, now_ms: int, outbox: Outbox) -> None:
         """Answers a bounded part of the reads that are due. The rest follows in later rounds."""
         if self.reads.are_due:
             log_time = self._log_time
             leads = self.leadership.term == self.replica.term
-            self.reads.serve(now_ms, log_time.now_ms(now_ms) if leads else log_time.heard_ms, out)
+            self.reads.serve(now_ms, log_time.now_ms(now_ms) if leads else log_time.heard_ms, outbox)
 
 
 class SyncWait:

@@ -53,11 +53,11 @@ class HeldRequests:
         for slot in slots:
             self.slots[slot] = move
 
-    def hold(self, slot: int, origin: Origin, data: bytes, out: Outbox) -> None:
+    def hold(self, slot: int, origin: Origin, data: bytes, outbox: Outbox) -> None:
         """Keeps a request for one of :attr:`slots`, or refuses it if too many wait already."""
         if self._count >= HELD_MAX:
             text = b"too many calls wait for slots that move"
-            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
+            outbox.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
             return
         self._waiting[self.slots[slot]].append((origin, data))
         self._count += 1

@@ -80,38 +80,40 @@ class Intake:
         applier = self._applying.opened
         return self._applying.applier if applier is None else applier
 
-    def submit(self, origin: Origin, data: bytes, out: Outbox, table: PartitionTable | None = None) -> None:
+    def submit(
+        self, origin: Origin, data: bytes, outbox: Outbox, table: PartitionTable | None = None
+    ) -> None:
         """Takes a record for the log, or a query, and refuses at once what cannot be served here. With
         ``table``, which is given for clients' requests, the request is validated first."""
         if not self._leadership.is_here and not is_follower_read(data):
-            out.answer(origin, self._leadership.refusal())
+            outbox.answer(origin, self._leadership.refusal())
             return
         try:
             kind = data[0] if data else 0
             if kind == Kind.COMMAND:
-                self._submit_command(origin, data, decode_command(data), out, table)
+                self._submit_command(origin, data, decode_command(data), outbox, table)
             elif kind == Kind.BATCH:
-                self._submit_command(origin, data, decode_batch(data), out, table)
+                self._submit_command(origin, data, decode_batch(data), outbox, table)
             elif kind == Kind.QUERY:
-                self._submit_query(origin, data, out, table)
+                self._submit_query(origin, data, outbox, table)
             else:
                 record = decode_record(data)
                 if table is not None and isinstance(record, Register):
                     check_register(record)
-                self.propose(data, record, origin, out)
+                self.propose(data, record, origin, outbox)
         except BadRecord as error:
-            out.answer(origin, encode_answer(Code.BAD_REQUEST, 0, str(error).encode()))
+            outbox.answer(origin, encode_answer(Code.BAD_REQUEST, 0, str(error).encode()))
         except Refused as refused:
-            out.answer(origin, encode_answer(refused.code, 0, refused.text.encode(errors="replace")))
+            outbox.answer(origin, encode_answer(refused.code, 0, refused.text.encode(errors="replace")))
 
     def _submit_command(
-        self, origin: Origin, data: bytes, command: Command | CommandBatch, out: Outbox,
+        self, origin: Origin, data: bytes, command: Command | CommandBatch, outbox: Outbox,
         table: PartitionTable | None,
     ) -> None:
         slot = command.slot
         held = self.held.slots
         if slot >= SLOTS or (not self._applier.owns(slot, command.epoch) and slot not in held):
-            out.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
+            outbox.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
             return
         if table is not None:
             try:
@@ -125,20 +127,20 @@ class Intake:
             except Refused:
                 if not self._leadership.has_inherited(self._applying.applied):
                     # It may be among the entries of a former leader.
-                    out.answer(origin, encode_answer(Code.LOST, 0))
+                    outbox.answer(origin, encode_answer(Code.LOST, 0))
                     return
                 if not self._is_taken(command):
                     raise
         if held and slot in held:
-            self.held.hold(slot, origin, data, out)
+            self.held.hold(slot, origin, data, outbox)
         elif self.openings.parked and slot in self.openings.parked:
-            self._park(origin, data, slot, out)
+            self._park(origin, data, slot, outbox)
         elif self.openings.are_needed(self._applier, command):
-            self._park(origin, data, slot, out)
+            self._park(origin, data, slot, outbox)
             self._look_up(command)
         else:
             self.has_expected_values = self.has_expected_values or must_compare(command)
-            self.propose(data, command, origin, out)
+            self.propose(data, command, origin, outbox)
 
     def _is_taken(self, command: Command | CommandBatch) -> bool:
         """Whether these command numbers are in the log already. A command that this release refuses may have
@@ -146,7 +148,9 @@ class Intake:
         last = command.sequence if isinstance(command, Command) else command.sequence + len(command.args) - 1
         return self._applier.is_taken(command, last)
 
-    def _submit_query(self, origin: Origin, data: bytes, out: Outbox, table: PartitionTable | None) -> None:
+    def _submit_query(
+        self, origin: Origin, data: bytes, outbox: Outbox, table: PartitionTable | None
+    ) -> None:
         query = decode_query(data)
         if query.read > Read.STALE:
             raise BadRecord("a query with an unknown read level")
@@ -156,36 +160,36 @@ class Intake:
             check_query(data, query, table)
         slot = query.slot
         if not self._leadership.is_here:
-            self._reads.add_follower_read(origin, query, out)
+            self._reads.add_follower_read(origin, query, outbox)
         elif slot in self.held.slots:
-            self.held.hold(slot, origin, data, out)
+            self.held.hold(slot, origin, data, outbox)
         elif not self._applier.owns(slot, query.epoch):
-            out.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
+            outbox.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
         elif self.openings.are_needed(self._applier, query):
-            self._park(origin, data, slot, out)
+            self._park(origin, data, slot, outbox)
             self._look_up(query)
         elif query.read:
-            self._reads.add_follower_read(origin, query, out)
+            self._reads.add_follower_read(origin, query, outbox)
         else:
-            self._reads.add(origin, query, out.counts.round_us)
+            self._reads.add(origin, query, outbox.counts.round_us)
 
     def _look_up(self, asked: Command | CommandBatch | Query) -> None:
         self.openings.ask(
             PartitionLookup(asked.slot, asked.primitive, asked.partition, self._applier.revision)
         )
 
-    def _park(self, origin: Origin, data: bytes, slot: int, out: Outbox) -> None:
+    def _park(self, origin: Origin, data: bytes, slot: int, outbox: Outbox) -> None:
         if not self.openings.park(slot, origin, data):
             text = b"too many calls wait for a partition to open"
-            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
+            outbox.answer(origin, encode_answer(Code.OVERLOADED, 0, text))
 
-    def propose(self, data: bytes, record: Record, origin: Origin, out: Outbox) -> None:
+    def propose(self, data: bytes, record: Record, origin: Origin, outbox: Outbox) -> None:
         """Queues a record for the next entry."""
         if self.proposals.is_full:
             text = with_hint(
-                "the group's queue of proposals is full", self.proposals.wait_ms(out.counts.round_us)
+                "the group's queue of proposals is full", self.proposals.wait_ms(outbox.counts.round_us)
             )
-            out.answer(origin, encode_answer(Code.OVERLOADED, 0, text.encode()))
+            outbox.answer(origin, encode_answer(Code.OVERLOADED, 0, text.encode()))
         else:
             self.proposals.add(data, record, origin)
 
@@ -197,15 +201,15 @@ class Intake:
         ])
         self.has_expected_values = False
 
-    def hold(self, move: int, slots: Collection[int], out: Outbox) -> None:
+    def hold(self, move: int, slots: Collection[int], outbox: Outbox) -> None:
         """Lets new requests for these slots wait. Call it before proposing to freeze them, so that no command
         follows that record in the log."""
         self.held.begin(move, slots)
         for slot in slots:
             for origin, data in self.openings.release(slot):
-                self.held.hold(slot, origin, data, out)
+                self.held.hold(slot, origin, data, outbox)
 
-    def withdraw(self, has_ended: Callable[[Origin], bool], out: Outbox) -> None:
+    def withdraw(self, has_ended: Callable[[Origin], bool], outbox: Outbox) -> None:
         """Drops the requests that wait for a partition or a move, and whose callers have ended. None of them
         was logged."""
         if self.proposals:
@@ -213,22 +217,22 @@ class Intake:
         if self.openings.parked or self.held.slots:
             answer = encode_answer(Code.LOST, 0)
             for origin in (*self.openings.drop(has_ended), *self.held.drop(has_ended)):
-                out.answer(origin, answer)
+                outbox.answer(origin, answer)
 
-    def resume(self, move: int, out: Outbox) -> None:
+    def resume(self, move: int, outbox: Outbox) -> None:
         """Takes the requests that waited for a move, in their order. If the slots are still frozen or have
         left, they are refused, so that the clients ask for the new owner."""
         for origin, data in self.held.end(move):
-            self.submit(origin, data, out)
+            self.submit(origin, data, outbox)
 
-    def left(self, move: int, slots: Sequence[int], out: Outbox) -> None:
+    def left(self, move: int, slots: Sequence[int], outbox: Outbox) -> None:
         """Another group serves these slots now: sends all clients there that wait for anything in them."""
         refusal = encode_answer(Code.WRONG_SLOT, 0)
         for origin in self._applying.waiters.pop_slots(frozenset(slots)):
-            out.answer(origin, refusal)
-        self.resume(move, out)
+            outbox.answer(origin, refusal)
+        self.resume(move, outbox)
 
-    def lookup_answered(self, slot: int, found: tuple[int, bytes] | None, out: Outbox) -> None:
+    def lookup_answered(self, slot: int, found: tuple[int, bytes] | None, outbox: Outbox) -> None:
         """Takes the result of a lookup: the primitive's type and configuration, or None if there is no such
         partition."""
         lookup = self.openings.asking(slot)
@@ -236,37 +240,37 @@ class Intake:
             return
         if found is None:
             self.openings.gone(lookup)
-            self.opened(slot, out)
+            self.opened(slot, outbox)
             return
         type_, config = found
         asked = Revision(lookup.asked)
         record = Open(SlotId(slot), lookup.primitive, lookup.partition, type_, asked, config)
         origin = Origin(self._node, NodePart.OPENINGS, self._group << 16 | slot)
-        self.propose(encode_open(record), record, origin, out)
+        self.propose(encode_open(record), record, origin, outbox)
 
-    def lookup_failed(self, slot: int, out: Outbox) -> None:
+    def lookup_failed(self, slot: int, outbox: Outbox) -> None:
         """Repeats a lookup that had no answer, or an opening whose outcome is unknown, up to a bound."""
         if not self.openings.again(slot, self._applier.revision):
             text = b"the group that owns the primitive's name does not answer"
             refusal = encode_answer(Code.UNAVAILABLE, 0, text)
             for origin, _ in self.openings.release(slot):
-                out.answer(origin, refusal)
+                outbox.answer(origin, refusal)
 
-    def opened(self, slot: int, out: Outbox) -> None:
+    def opened(self, slot: int, outbox: Outbox) -> None:
         """Resumes the requests that waited, once the opening was applied, or refused because of a deletion.
         """
         waited = self.openings.release(slot)
         while waited:
-            self.submit(*waited.popleft(), out)
+            self.submit(*waited.popleft(), outbox)
             if slot in self.openings.parked:  # The request needs another partition: the rest keeps waiting.
                 self.openings.park_again(slot, waited)
                 return
 
-    def clear(self, out: Outbox) -> None:
+    def clear(self, outbox: Outbox) -> None:
         """Refuses everything that waits, since the leadership is lost."""
         refusal = self._leadership.refusal()
         for origin in self.proposals.clear():
-            out.answer(origin, refusal)
+            outbox.answer(origin, refusal)
         self.has_expected_values = False
         for origin, _ in (*self.openings.clear(), *self.held.clear()):
-            out.answer(origin, refusal)
+            outbox.answer(origin, refusal)

@@ -76,12 +76,12 @@ class Reads:
         """Takes a linearizable read."""
         self.linearizable.add((origin, query, arrived_us))
 
-    def add_follower_read(self, origin: Origin, query: Query, out: Outbox) -> None:
+    def add_follower_read(self, origin: Origin, query: Query, outbox: Outbox) -> None:
         """Takes a query that any voter may answer. A learner refuses, since it may not have the state yet,
         and so does a replica that was removed."""
         is_voter = self._replica.is_voter
         if not is_voter or self.is_halted or not self.follower.add(origin, query):
-            out.answer(origin, self._leadership.refusal())
+            outbox.answer(origin, self._leadership.refusal())
 
     def confirm(self, check: LeaseCheck, now_ms: int) -> None:
         """Takes a keepalive for a session of this group. It is answered after a ReadIndex round that begins
@@ -103,15 +103,15 @@ class Reads:
         """Whether :meth:`serve` may have something to do."""
         return self.linearizable.is_serving or (self.follower.has_waiting and not self.is_halted)
 
-    def serve(self, now_ms: int, log_time_ms: int, out: Outbox) -> None:
+    def serve(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         """Answers a bounded part of the reads that are due, both linearizable ones and those that any replica
         may answer. The rest follows in later rounds. ``log_time_ms``: the present log time."""
         if self.linearizable.is_serving:
-            self._serve_linearizable(log_time_ms, out)
+            self._serve_linearizable(log_time_ms, outbox)
         if self.follower.has_waiting and not self.is_halted:
-            self._serve_follower_reads(now_ms, log_time_ms, out)
+            self._serve_follower_reads(now_ms, log_time_ms, outbox)
 
-    def _serve_linearizable(self, log_time_ms: int, out: Outbox) -> None:
+    def _serve_linearizable(self, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier = self.linearizable.due(self._applying.applied), self._applier
         left = ANSWER_BYTES_A_ROUND
         for count, asked in enumerate(reads):
@@ -119,31 +119,31 @@ class Reads:
                 self.linearizable.put_back(reads[count:])
                 return
             if isinstance(asked, LeaseCheck):
-                self._serve_confirm(asked, out)
+                self._serve_confirm(asked, outbox)
                 continue
             if isinstance(asked, StateCheck):
-                out.answer(asked.origin, encode_answer(Code.OK, 0))
+                outbox.answer(asked.origin, encode_answer(Code.OK, 0))
                 continue
             origin, query, arrived_us = asked
             slot = query.slot
             if query.read and query.bound > applier.revision and not applier.has_come(slot):
                 # A position may name a revision that the slot's former owner reached after the move.
-                out.answer(origin, AHEAD)
+                outbox.answer(origin, AHEAD)
             elif slot == GROUP_SLOT and applier.frozen:
                 self._listings.append(asked)
-            elif out.congestion.congested and out.congestion.blocks(origin):
+            elif outbox.congestion.congested and outbox.congestion.blocks(origin):
                 left -= READ_COST_BYTES
-                out.congestion.defer(origin, self._group, encode_query(query))
+                outbox.congestion.defer(origin, self._group, encode_query(query))
             else:
                 answer = applier.query(query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
                 if answer[0] == Code.WRONG_SLOT and slot in self.held.slots:
-                    self.held.hold(slot, origin, encode_query(query), out)
+                    self.held.hold(slot, origin, encode_query(query), outbox)
                 else:
-                    out.answer(origin, answer)
-                    out.counts.answered(self._group, origin, query, answer, arrived_us)
+                    outbox.answer(origin, answer)
+                    outbox.counts.answered(self._group, origin, query, answer, arrived_us)
 
-    def _serve_follower_reads(self, now_ms: int, log_time_ms: int, out: Outbox) -> None:
+    def _serve_follower_reads(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
         reads, applier, leads = self.follower, self._applier, self._leadership.is_here
         left = ANSWER_BYTES_A_ROUND
         for waiting, decision in reads.due(now_ms, self._applying.applied, applier.revision, leads=leads):
@@ -152,22 +152,22 @@ class Reads:
                 continue
             origin, query = waiting.origin, waiting.query
             is_new = waiting.arrived_ms == now_ms
-            arrived_us = out.counts.round_us if is_new else waiting.arrived_ms * 1000
+            arrived_us = outbox.counts.round_us if is_new else waiting.arrived_ms * 1000
             if decision is ReadDecision.UNPROVEN:
-                out.answer(origin, UNPROVEN)
+                outbox.answer(origin, UNPROVEN)
             elif decision is ReadDecision.BEHIND and leads:
                 # A ReadIndex round shows whether the revision exists at all.
                 self.linearizable.add((origin, query, arrived_us))
             elif decision is ReadDecision.BEHIND or not self._can_answer(query):
-                out.answer(origin, self._leadership.refusal())
-            elif out.congestion.congested and out.congestion.blocks(origin):
+                outbox.answer(origin, self._leadership.refusal())
+            elif outbox.congestion.congested and outbox.congestion.blocks(origin):
                 left -= READ_COST_BYTES
-                out.congestion.defer(origin, self._group, encode_query(query))
+                outbox.congestion.defer(origin, self._group, encode_query(query))
             else:
                 answer = applier.query(query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
-                out.answer(origin, answer)
-                out.counts.answered(self._group, origin, query, answer, arrived_us)
+                outbox.answer(origin, answer)
+                outbox.counts.answered(self._group, origin, query, answer, arrived_us)
         number = reads.begin(now_ms)
         leader = self._leadership.node
         if number is None or leader is None:
@@ -175,7 +175,7 @@ class Reads:
         if leads:
             self.linearizable.check_freshness(FreshnessCheck(self._node, number))
         else:
-            out.peer(leader, Priority.LOG, encode_read_ask(self._group, number))
+            outbox.peer(leader, Priority.LOG, encode_read_ask(self._group, number))
 
     def _can_answer(self, query: Query) -> bool:
         """Whether the state here can answer the query. A partition that is not open here may exist all the
@@ -192,11 +192,11 @@ class Reads:
         if self._leadership.is_here:
             self.linearizable.check_freshness(FreshnessCheck(node, number))
 
-    def _serve_confirm(self, asked: LeaseCheck, out: Outbox) -> None:
+    def _serve_confirm(self, asked: LeaseCheck, outbox: Outbox) -> None:
         """Confirms a lease, or says that it is gone. If a slot with rows of the session has left the group,
         or is leaving, the confirmation counts only once the client's map shows that. Otherwise the client
         would count on a lease that the slot's new group does not know."""
-        given = out.keepalive(asked.node, asked.connection, asked.keepalive)
+        given = outbox.keepalive(asked.node, asked.connection, asked.keepalive)
         slot = [asked.slot] if asked.follows else []
         registration = self._applier.registration_in(asked.slot, asked.session_id, asked.number)
         left_at = self._applier.left_at(registration) if registration else 0
@@ -221,19 +221,19 @@ class Reads:
                 self.linearizable.add(asked)
             self._listings.clear()
 
-    def refuse(self, waiting: Sequence[PendingRead], out: Outbox) -> None:
+    def refuse(self, waiting: Sequence[PendingRead], outbox: Outbox) -> None:
         refusal = self._leadership.refusal()
         for asked in waiting:
             if not isinstance(asked, LeaseCheck):  # The client repeats an unconfirmed keepalive by itself.
-                out.answer(asked[0], refusal)
+                outbox.answer(asked[0], refusal)
 
-    def clear(self, out: Outbox) -> None:
+    def clear(self, outbox: Outbox) -> None:
         """Refuses the reads that wait, since the leadership is lost. Those of followers go on waiting."""
-        self.refuse([*self.linearizable.clear(), *self._listings], out)
+        self.refuse([*self.linearizable.clear(), *self._listings], outbox)
         self._listings.clear()
 
-    def close(self, out: Outbox) -> None:
+    def close(self, outbox: Outbox) -> None:
         """Refuses the reads that any replica may answer, since this one is to be destroyed."""
         refusal = self._leadership.refusal()
         for origin in self.follower.clear():
-            out.answer(origin, refusal)
+            outbox.answer(origin, refusal)

@@ -28,12 +28,12 @@ CONNECTION_BITS: Final = 30
 class Forwarding:
     """Forwarded requests of this node's clients."""
 
-    __slots__ = ("_base", "_leaders_sent", "_pending", "_silent", "leaders", "levels", "up")
+    __slots__ = ("_base", "_leaders_sent", "_pending", "_silent", "connected_peers", "leaders", "levels")
 
     def __init__(self, boot_id: bytes) -> None:
         """``boot_id`` is drawn at each start of this node."""
         self._base: Final = int.from_bytes(boot_id[:4], "big") << CONNECTION_BITS
-        self.up: Final[dict[NodeId, bytes]] = {}
+        self.connected_peers: Final[dict[NodeId, bytes]] = {}
         """Connected peers, with their boot ids."""
         self.levels: Final[dict[NodeId, Levels]] = {}
         """The feature levels that each of them knows."""
@@ -55,19 +55,19 @@ class Forwarding:
             return None
         return connection if number >= 0 else -connection
 
-    def forward(self, origin: Origin, group: GroupId, record: bytes, leader: NodeId, out: Outbox) -> bool:
+    def forward(self, origin: Origin, group: GroupId, record: bytes, leader: NodeId, outbox: Outbox) -> bool:
         """Forwards a request. False if the leader's node is not connected, or silent."""
-        if leader not in self.up or leader in self._silent:
+        if leader not in self.connected_peers or leader in self._silent:
             return False
         connection, request = origin.connection, origin.request
         self._pending.setdefault(leader, {})[connection, request] = (origin, group)
         passed = encode_forward_section(self.external_number(connection), request, group, record)
-        out.peer(leader, Priority.LOG, passed)
+        outbox.peer(leader, Priority.LOG, passed)
         if connection >= 0:
             sent = self._leaders_sent.setdefault(connection, {})
             if sent.get(group) != leader:
                 sent[group] = leader
-                out.client(connection, encode_control(FrameKind.LEADERS, [[group, leader]]))
+                outbox.client(connection, encode_control(FrameKind.LEADERS, [[group, leader]]))
         return True
 
     def answered(self, node: NodeId, connection: int, request: int, answer: bytes) -> Origin | None:
@@ -88,18 +88,20 @@ class Forwarding:
         """The connected node to forward a request to whose group has no replica here: the group's leader if
         known, else any of ``replicas``, which knows the leader."""
         leader = self.leaders.get(group)
-        if leader in self.up and leader not in self._silent:
+        if leader in self.connected_peers and leader not in self._silent:
             return leader
-        return next((node for node in replicas if node in self.up and node not in self._silent), None)
+        return next(
+            (node for node in replicas if node in self.connected_peers and node not in self._silent), None
+        )
 
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         """A peer has connected."""
-        self.up[node] = boot_id
+        self.connected_peers[node] = boot_id
         self.levels[node] = levels
 
     def peer_down(self, node: NodeId) -> list[Origin]:
         """Handles the loss of a peer, and returns the origins of the requests that it had not answered."""
-        self.up.pop(node, None)
+        self.connected_peers.pop(node, None)
         self.levels.pop(node, None)
         self._silent.discard(node)
         return [origin for origin, _ in self._pending.pop(node, {}).values()]
@@ -114,7 +116,7 @@ class Forwarding:
         """A silent peer speaks again."""
         self._silent.discard(node)
 
-    def withdraw(self, connection: int, out: Outbox) -> None:
+    def withdraw(self, connection: int, outbox: Outbox) -> None:
         """Asks the peers that have not answered all requests of a client's connection to drop those that they
         have not logged."""
         for node, under_way in self._pending.items():
@@ -123,7 +125,7 @@ class Forwarding:
                 levels is not None and levels.know(LEVEL_OF_WITHDRAWALS)
                 and any(key[0] == connection for key in under_way)
             ):
-                out.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
+                outbox.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
 
     def closed(self, connection: int) -> None:
         """Forgets a client's connection."""

@@ -10,7 +10,7 @@ import pytest
 
 import quorate.ops.cli.common
 from quorate.ops.cli import app
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.router.client.openers import Openers
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
@@ -23,7 +23,7 @@ def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
     client = Openers("", LocalPort(Group()))
 
     @asynccontextmanager
-    async def within(common: Common, *, changes: bool) -> AsyncIterator[Openers]:
+    async def within(common: CommonOptions, *, changes: bool) -> AsyncIterator[Openers]:
         yield client
 
     monkeypatch.setattr(quorate.ops.cli.common, "within_limit", within)

@@ -15,7 +15,7 @@ import trio
 
 import quorate.ops.cli.common
 import quorate.ops.commands.cluster.changes
-from quorate.ops.cli.common import ELECTION_S, Common, administer, after_elections
+from quorate.ops.cli.common import ELECTION_S, CommonOptions, administer, after_elections
 from quorate.ops.cli.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
 from quorate.ops.commands.cluster import group, member
 from quorate.ops.nodes.config import Address, parse_address
@@ -64,7 +64,7 @@ def enter(
 ) -> Callable[[Cluster], None]:
     def use(cluster: Cluster) -> None:
         @asynccontextmanager
-        async def connect(common: Common, **options: Any) -> AsyncIterator[Cluster]:
+        async def connect(common: CommonOptions, **options: Any) -> AsyncIterator[Cluster]:
             yield cluster
 
         monkeypatch.setattr(quorate.ops.cli.common, "within_limit", connect)

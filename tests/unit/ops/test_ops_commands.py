@@ -13,7 +13,7 @@ import quorate.ops.cli.common
 from quorate.ops.cli import app
 from quorate.ops.cli.app import build
 from quorate.ops.cli.arguments import ABSENT, CONDITIONS, Flag, KeyArgument, ValueArgument
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.output import Answer, Rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.typed import Commands
@@ -45,7 +45,7 @@ def client(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
     client = FakeClient()
 
     @asynccontextmanager
-    async def within(common: Common, *, changes: bool) -> AsyncIterator[FakeClient]:
+    async def within(common: CommonOptions, *, changes: bool) -> AsyncIterator[FakeClient]:
         yield client
 
     monkeypatch.setattr(quorate.ops.cli.common, "within_limit", within)

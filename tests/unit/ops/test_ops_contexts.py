@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.ops.cli.app import run
-from quorate.ops.cli.common import URL_DEFAULT, Common
+from quorate.ops.cli.common import URL_DEFAULT, CommonOptions
 from quorate.ops.cli.contexts import contexts_file, read_contexts
 from quorate.ops.cli.exits import Failure, UsageError
 
@@ -29,13 +29,13 @@ def write(content: bytes) -> None:
 
 
 def test_contexts_are_added_listed_used_and_removed(capsys: pytest.CaptureFixture[str]) -> None:
-    assert Common().address == URL_DEFAULT
+    assert CommonOptions().address == URL_DEFAULT
     assert run(["context", "add", "production", "quorate://a:1,b:2/shop", "--tls-ca", "/ca.pem"]) == 0
     assert run(["context", "add", "Test", "quorate://c:3"]) == 0
     assert stat.S_IMODE(contexts_file().stat().st_mode) == 0o600
-    assert Common().address == "quorate://a:1,b:2/shop"
+    assert CommonOptions().address == "quorate://a:1,b:2/shop"
     assert run(["context", "use", "test"]) == 0
-    assert Common().address == "quorate://c:3"
+    assert CommonOptions().address == "quorate://c:3"
     capsys.readouterr()
     run(["context", "ls", "-w", "json"])
     assert [(one["name"], one["current"]) for one in json.loads(capsys.readouterr().out)] == [
@@ -43,7 +43,7 @@ def test_contexts_are_added_listed_used_and_removed(capsys: pytest.CaptureFixtur
     ]
     assert read_contexts().get("production").tls_ca == "/ca.pem"
     assert run(["context", "remove", "TEST"]) == 0
-    assert Common().address == URL_DEFAULT
+    assert CommonOptions().address == URL_DEFAULT
     assert run(["context", "remove", "test"]) == 3
 
 
@@ -52,15 +52,15 @@ def test_an_option_beats_a_variable_and_a_variable_beats_the_context_in_use(
 ) -> None:
     for name in ("one", "two", "three"):
         run(["context", "add", name, f"quorate://{name}:1"])
-    assert Common().address == "quorate://one:1"
+    assert CommonOptions().address == "quorate://one:1"
     monkeypatch.setenv("QUORATE_CONTEXT", "two")
-    assert Common().address == "quorate://two:1"
+    assert CommonOptions().address == "quorate://two:1"
     monkeypatch.setenv("QUORATE_URL", "quorate://variable:1")
-    assert Common().address == "quorate://variable:1"
-    assert Common(context="three").address == "quorate://three:1"
-    assert Common(url="quorate://option:1").address == "quorate://option:1"
+    assert CommonOptions().address == "quorate://variable:1"
+    assert CommonOptions(context="three").address == "quorate://three:1"
+    assert CommonOptions(url="quorate://option:1").address == "quorate://option:1"
     with pytest.raises(UsageError, match="cannot be used together"):
-        _ = Common(url="quorate://option:1", context="three").address
+        _ = CommonOptions(url="quorate://option:1", context="three").address
 
 
 EDITED = """Current = " PRODUCTION "\n\n[Contexts.Production]\nURL = "quorate://é:1 "\nTLS_CA = '/ca.pem'\n"""
@@ -70,9 +70,9 @@ EDITED = """Current = " PRODUCTION "\n\n[Contexts.Production]\nURL = "quorate://
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_file_edited_by_hand_works_like_a_clean_one(end: str, encoding: str) -> None:
     write(EDITED.replace("\n", end).encode(encoding))
-    assert Common().address == "quorate://é:1"
+    assert CommonOptions().address == "quorate://é:1"
     assert run(["context", "add", "more", "quorate://m:1"]) == 0
-    assert Common().address == "quorate://é:1"
+    assert CommonOptions().address == "quorate://é:1"
     assert read_contexts().get("production").tls_ca == "/ca.pem"
 
 
@@ -92,14 +92,14 @@ def test_a_mistake_in_the_file_is_named_and_nothing_is_lost(text: str, error: st
         read_contexts()
     assert run(["context", "add", "b", "quorate://b:1"]) == 1
     assert contexts_file().read_text() == text
-    assert Common(url="quorate://option:1").address == "quorate://option:1"
+    assert CommonOptions(url="quorate://option:1").address == "quorate://option:1"
 
 
 def test_an_unknown_context_is_an_error_and_never_another_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     run(["context", "add", "one", "quorate://one:1"])
     monkeypatch.setenv("QUORATE_CONTEXT", "tow")
     with pytest.raises(Failure, match="the contexts are one"):
-        _ = Common().address
+        _ = CommonOptions().address
 
 
 @pytest.mark.parametrize(
@@ -116,9 +116,9 @@ def test_a_wrong_context_is_not_added(arguments: list[str], code: int) -> None:
 def test_the_files_of_a_context_are_used_unless_an_option_names_others(tmp_path: Path) -> None:
     write(b"current = 'a'\n[contexts.a]\nurl = 'quorate://a'\ntls-ca = 'ca.pem'\n")
     with pytest.raises(ValueError, match=r"quorate/ca\.pem"):
-        Common().credentials()
+        CommonOptions().credentials()
     with pytest.raises(ValueError, match=r"other\.pem"):
-        Common(tls_ca="other.pem").credentials()
+        CommonOptions(tls_ca="other.pem").credentials()
 
 
 def test_a_link_to_the_file_stays_a_link(folder: Path) -> None:

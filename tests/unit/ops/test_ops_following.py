@@ -14,7 +14,7 @@ import trio
 from rich.console import Console
 from trio.testing import MockClock
 
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.output import Format, Live, Row
 from quorate.ops.commands.cluster.top import _PAGES
 from quorate.ops.commands.cluster.top_page import fitted
@@ -42,22 +42,22 @@ async def numbers(up_to: int) -> AsyncGenerator[Row, None]:
 async def test_rows_are_written_as_they_come(
     capsys: pytest.CaptureFixture[str], format: Format, out: str
 ) -> None:
-    assert await follow(Common(write=format), LIVE, numbers(5), count=2) == 0
+    assert await follow(CommonOptions(write=format), LIVE, numbers(5), count=2) == 0
     assert capsys.readouterr().out == out
 
 
 async def test_json_output_is_complete_even_if_interrupted(
     capsys: pytest.CaptureFixture[str], autojump_clock: MockClock
 ) -> None:
-    assert await follow(Common(write="json", timeout=0.05), LIVE, numbers(1)) == 0
+    assert await follow(CommonOptions(write="json", timeout=0.05), LIVE, numbers(1)) == 0
     assert json.loads(capsys.readouterr().out) == [{"n": 0}]
-    assert await follow(Common(write="json", timeout=0.05), LIVE, numbers(0)) == 0
+    assert await follow(CommonOptions(write="json", timeout=0.05), LIVE, numbers(0)) == 0
     assert json.loads(capsys.readouterr().out) == []
 
 
 async def test_too_few_rows_at_the_time_limit_is_code_4(autojump_clock: MockClock) -> None:
-    assert await follow(Common(timeout=0.05), LIVE, numbers(1), count=2) == 4
-    assert await follow(Common(timeout=0.05), LIVE, numbers(2), count=2) == 0
+    assert await follow(CommonOptions(timeout=0.05), LIVE, numbers(1), count=2) == 4
+    assert await follow(CommonOptions(timeout=0.05), LIVE, numbers(2), count=2) == 0
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
@@ -68,7 +68,7 @@ async def test_a_signal_stops_a_watch_cleanly(number: signal.Signals, code: int)
         await trio.sleep_forever()
 
     with trio.fail_after(GUARD_S):
-        assert await follow(Common(), LIVE, rows()) == code
+        assert await follow(CommonOptions(), LIVE, rows()) == code
 
 
 def group(number: int, role: str, *, term: int = 1, commit: int = 10, applied: int = 10) -> dict[str, Any]:

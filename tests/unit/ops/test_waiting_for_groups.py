@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import FAILED, UNAVAILABLE, Failure
 from quorate.ops.commands.cluster import status
 from quorate.primitives.errors import Unavailable
@@ -99,13 +99,13 @@ async def test_status_prints_its_report_and_names_the_cause_of_missing_hashes(
         return {"led": {"leaderless": [] if up > 1 else [0, 1]}}
 
     @asynccontextmanager
-    async def within(common: Common, *, changes: bool) -> AsyncIterator[Any]:
+    async def within(common: CommonOptions, *, changes: bool) -> AsyncIterator[Any]:
         with trio.fail_after(common.limit_s):
             yield SimpleNamespace(status=report)
 
     monkeypatch.setattr(status, "within_limit", within)
     monkeypatch.setattr(status, "Condition", lambda *_: SimpleNamespace(ask=condition))
-    common = Common(write="json", url="quorate://never-dialed.invalid", timeout=limit_s)
+    common = CommonOptions(write="json", url="quorate://never-dialed.invalid", timeout=limit_s)
     with pytest.raises(Failure, match=text) as caught:
         await status.status(hashes=True, common=common)
     assert caught.value.code == code

@@ -27,7 +27,7 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
-from quorate.ops.cli.common import DEFAULTS, NAMING, Common, Naming
+from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming
 from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Answer, Live, Row
 from quorate.ops.cli.tables import printable
@@ -104,7 +104,7 @@ async def leader(election: Election) -> Answer | None:
 
 @commands.follow
 async def observe(
-    election: Election, /, *, count: Positive | None = None, common: Common = DEFAULTS
+    election: Election, /, *, count: Positive | None = None, common: CommonOptions = DEFAULTS
 ) -> int:
     """Print the leader, and each new one as it takes over, until interrupted.
 

@@ -26,7 +26,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import FILLED, Condition, Flag, Positive, Revision, read_by
-from quorate.ops.cli.common import DEFAULTS, Common
+from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Live, Row, Rows, met
 from quorate.ops.cli.tables import printable
@@ -168,7 +168,7 @@ async def remove(entries: Etcd, key: str, /, *, prefix: Flag = False) -> Answer:
 @commands.follow
 async def watch(
     entries: Etcd, key: str | None = None, /, *, prefix: Flag = False, revision: Revision | None = None,
-    count: Positive | None = None, common: Common = DEFAULTS,
+    count: Positive | None = None, common: CommonOptions = DEFAULTS,
 ) -> int:
     """Print changes as they happen, until interrupted.
 

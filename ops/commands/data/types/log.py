@@ -31,7 +31,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, Positive, Revision, Seconds, ValueArgument, Whole
-from quorate.ops.cli.common import DEFAULTS, Common
+from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import notice
 from quorate.ops.cli.output import Answer, Live, LiveWriter, Row, Rows, first
 from quorate.ops.cli.tables import printable
@@ -135,7 +135,7 @@ _SAVE_S: Final = 1.0
 
 @commands.follow
 async def consume(
-    log: Log, consumer: str, /, *, count: Positive | None = None, common: Common = DEFAULTS
+    log: Log, consumer: str, /, *, count: Positive | None = None, common: CommonOptions = DEFAULTS
 ) -> int:
     """Print entries as they come, from where this consumer stopped, until interrupted.
 

@@ -148,7 +148,7 @@ class Console:
         shard_map = engine.shard_map
         infos = () if shard_map is None else sorted(shard_map.nodes.values(), key=lambda info: info.id)
         nodes = [{"node": int(info.id), "name": info.name, "client": info.client_address} for info in infos]
-        up = engine.forwarding.up
+        up = engine.forwarding.connected_peers
         connected = [int(info.id) for info in infos if info.id == engine.node or info.id in up]
         limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)
         observed = await self._observer.look(client, connected, limit_s)

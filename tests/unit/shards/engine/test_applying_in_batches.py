@@ -88,7 +88,7 @@ def test_a_follower_that_is_to_take_over_waits_for_no_tick(stream):
     stream.fall_behind()
     leader = stream.nodes[NODES[0]].engine
     assert leader.groups[GROUP].transfer(stream.node.id)
-    leader.here.touch(leader.groups[GROUP])
+    leader.local_groups.touch(leader.groups[GROUP])
     for _ in range(8):  # The clock stands still.
         for node in stream.nodes.values():
             node.round()

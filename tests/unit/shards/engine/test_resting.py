@@ -19,7 +19,7 @@ OFF = replace(SETTINGS, raft=Config(tail_bytes_max=1))
 
 
 def at_rest(engines: Engines) -> bool:
-    return not any(engine.here.awake for engine in engines.up.values())
+    return not any(engine.local_groups.awake for engine in engines.up.values())
 
 
 def rested() -> Engines:
@@ -147,7 +147,7 @@ def test_a_deposed_leader_at_rest_serves_no_stale_read() -> None:
     others = [engine for engine in engines.up.values() if engine is not former]
     successor, replica = others[0].groups[GROUP], former.groups[GROUP].replica
     successor.step(Message(MessageKind.TIMEOUT_NOW, replica.id, successor.replica.id, replica.term))
-    others[0].here.touch(successor)
+    others[0].local_groups.touch(successor)
     engines.lost_sections = {(engine.node, former.node) for engine in others}
     for _ in range(4):
         for engine in others:
@@ -249,7 +249,7 @@ def test_a_group_with_a_replica_that_does_not_know_rest_keeps_its_heartbeats() -
     engines = Mixed()
     engines.sleep(3000)
     assert engines.leader.node == 1
-    assert GROUP in engines.leader.here.awake
+    assert GROUP in engines.leader.local_groups.awake
     engines.crash(1)
     assert until_led(engines, NodeId(1)) < 500
     engines.start(1)

@@ -174,7 +174,7 @@ def test_what_waits_for_slots_that_move_is_dropped_without_its_right(
     type_ = mapops.MapMachine.TYPE
     primitive = (users.primitives if group == GROUP else users.far)[type_]
     monkeypatch.setattr(type(leader.moves), "changed", lambda self, driver: None)  # There is no such move.
-    driver.intake.hold(1, [primitive.slot], leader.out)
+    driver.intake.hold(1, [primitive.slot], leader.outbox)
     users.enter("passing")
     users.turn_to(group)
     command = users.next(primitive, type_, mapops.Op.CLEAR, [])

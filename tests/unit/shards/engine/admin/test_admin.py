@@ -55,7 +55,7 @@ class Stage(Led):
         replica.is_handing_over = True
         self.driver.leadership.nodes[2] = OTHER
         forwarding = self.forwarding = Forwarding(bytes(16))
-        forwarding.up[OTHER] = b"boot"
+        forwarding.connected_peers[OTHER] = b"boot"
         cluster: Any = SimpleNamespace(state=None, shard_map=SimpleNamespace(
             groups={1: None, 7: SimpleNamespace(replicas=((9, OTHER),))},
             nodes={OTHER: SimpleNamespace(name="n2")},
@@ -63,17 +63,17 @@ class Stage(Led):
         here = Groups()
         here.all[GroupId(1)] = self.driver
         unused: Any = None
-        out, up = self.out, forwarding.up
-        routing = Routing(NODE, cluster, here, forwarding, out, unused)
+        outbox, up = self.outbox, forwarding.connected_peers
+        routing = Routing(NODE, cluster, here, forwarding, outbox, unused)
         audited = AuditedRequests(cluster, self)
-        under_way = UnderWay(NODE, bytes(16), out.client, out.peer, out.alarm, audited.answered)
+        under_way = UnderWay(NODE, bytes(16), outbox.client, outbox.peer, outbox.alarm, audited.answered)
         self.admin = Administration(
             NODE, cluster, here, up, routing.next_nodes, unused, lambda guard, operation: None,
             audited.begin, under_way,
-            GroupAdministration(NODE, here.touch, out, unused, under_way.wait, under_way.reply),
+            GroupAdministration(NODE, here.touch, outbox, unused, under_way.wait, under_way.reply),
             ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}, lambda: None),
             Observation(
-                cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused, up=(),
+                cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused, connected_peers=(),
                 note_cut=unused,
             ),
         )
@@ -92,12 +92,12 @@ class Stage(Led):
         reads = self.driver.reads.linearizable
         reads._serving.append((Index(0), reads._asking))
         reads._asking = []
-        self.driver.serve(0, self.out)
+        self.driver.serve(0, self.outbox)
         self.pass_answers()
 
     def pass_answers(self) -> None:
         """Gives this node's parts their answers."""
-        internal, self.out.internal = self.out.internal, []
+        internal, self.outbox.internal = self.outbox.internal, []
         for origin, answer in internal:
             assert origin.connection == NodePart.ADMIN
             self.admin.answered(origin, answer)
@@ -107,7 +107,7 @@ class Stage(Led):
         state, if requests wait for one."""
         if checked:
             self.check_state()
-        effects = self.out.take()
+        effects = self.outbox.take()
         self.peers = [
             (node, kind, unpack(payload))
             for node, sent in effects.peers.items() for _, data in sent for kind, payload in sections(data)
@@ -193,7 +193,7 @@ def test_a_leader_answers_and_decides_by_all_that_was_acknowledged_before_the_re
     stage = Stage()
     stage.ask(1, "session", 1, SESSION_ID)
     stage.ask(2, "session-end", 1, SESSION_ID)
-    stage.driver.serve(0, stage.out)
+    stage.driver.serve(0, stage.outbox)
     stage.pass_answers()
     assert stage.replies(checked=False) == [], "the leader has yet to apply the entries of former leaders"
     _, number = stage.commit(1, 3, proposed_in=3)
@@ -207,7 +207,7 @@ def test_a_leader_that_was_replaced_neither_answers_nor_changes_anything() -> No
     stage.commit(1, 3, proposed_in=3)
     stage.ask(1, "session", 1, SESSION_ID)
     stage.ask(2, "session-end", 1, SESSION_ID)
-    stage.driver._leadership_lost(stage.out)
+    stage.driver._leadership_lost(stage.outbox)
     stage.pass_answers()
     assert [reply[:2] for reply in stage.replies()] == [(1, Code.UNAVAILABLE), (2, Code.UNAVAILABLE)]
     stage.ask(3, "session-end", 1, SESSION_ID)
@@ -229,7 +229,7 @@ def test_a_request_is_forwarded_and_fails_without_a_reply_in_time() -> None:
     assert stage.replies() == [(1, Code.OK, "", {"group": 1})]
     stage.admin.tick(WAIT_MS)
     assert [reply[:2] for reply in stage.replies()] == [(2, Code.UNAVAILABLE)]
-    stage.forwarding.up.clear()
+    stage.forwarding.connected_peers.clear()
     stage.ask(3, "group", 1)
     assert [reply[:2] for reply in stage.replies()] == [(3, Code.UNAVAILABLE)]
 

@@ -89,7 +89,7 @@ def test_a_group_is_compared_again_only_after_a_change_or_a_restart(engines: Eng
     before, leader = last(engines), engines.leader
     engines.run(WAIT_MS)
     assert last(engines) == before
-    assert GROUP not in leader.here.awake
+    assert GROUP not in leader.local_groups.awake
     engines.write(1)
     engines.run(WAIT_MS)
     assert last(engines) == before + 2

@@ -112,7 +112,7 @@ def test_a_thousand_watchers_share_one_encoding() -> None:
     stage.rounds()
     stage.put(b"k", b"v" * 1000)
     stage.watching.round(stage.now_ms + 1000, stage.groups)
-    frames = [sent[0] for sent in stage.out.take().clients.values()]
+    frames = [sent[0] for sent in stage.outbox.take().clients.values()]
     assert len(frames) == 1000
     assert len({id(frame) for frame in frames}) == 1
 
@@ -384,7 +384,7 @@ def test_a_closed_connection_ends_its_watches() -> None:
     assert stage.watching.streams == 1
     stage.put(b"k")
     stage.watching.round(stage.now_ms + 1, stage.groups)
-    assert list(stage.out.take().clients) == [6]
+    assert list(stage.outbox.take().clients) == [6]
     stage.watching.closed(6)
     assert not stage.group.applier.watched
 

@@ -22,7 +22,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
 import quorate
-from quorate.ops.cli.common import Common
+from quorate.ops.cli.common import CommonOptions
 from quorate.ops.commands.tools.support_bundle import support_bundle
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.router.tls.certificates import Credentials
@@ -71,7 +71,7 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
             assert (await ask(port + 50, "/readyz?verbose"))[1].endswith("[+] replicas: ok\nready\n")
             assert (await ask(port + 50, "/other"))[0] == 404
             bundle = tmp_path / "report.tar.gz"
-            assert await support_bundle(bundle, common=Common(url=f"quorate://127.0.0.1:{port}")) == 0
+            assert await support_bundle(bundle, common=CommonOptions(url=f"quorate://127.0.0.1:{port}")) == 0
             while not any(line["event"] == "slow call" for line in logged):
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(client.map("secret-name").put, "secret-key", "secret-value")

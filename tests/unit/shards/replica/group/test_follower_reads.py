@@ -160,12 +160,12 @@ class PendingRead(Led):
         self.driver.leadership.nodes[2] = LEADER
 
     def ask(self, query: Query) -> None:
-        self.driver.intake.submit(origin(1), encode_query(query), self.out)
+        self.driver.intake.submit(origin(1), encode_query(query), self.outbox)
 
     def serve(self, now_ms: int) -> list[int]:
         """Codes of the answers."""
-        self.driver.serve(now_ms, self.out)
-        effects = self.out.take()
+        self.driver.serve(now_ms, self.outbox)
+        effects = self.outbox.take()
         self.peers = effects.peers
         frames = effects.clients.get(5, [])
         answers = [answer for frame in frames for answer in decode_answers(frame[HEADER_BYTES:])]

@@ -49,7 +49,7 @@ class Led:
         members = Membership(incoming=(ReplicaId(1),))
         stored = StoredReplica(ReplicaIdentity(GROUP, ReplicaId(1)), members, HardState(), Index(0), 1)
         self.driver = GroupDriver(NODE, stored, replica, applier, store, {ReplicaId(1): NODE})
-        self.out = Outbox(NODE, 64)
+        self.outbox = Outbox(NODE, 64)
 
     def commit(self, index: int, term: int, *, proposed_in: int) -> tuple[int, int]:
         """Commits a registration of ``term`` at an index where one was proposed in ``proposed_in``. Returns
@@ -60,8 +60,8 @@ class Led:
         self.driver.applying.waiters.add(Index(index), proposed)
         entry = Entry(Term(term), Index(index), EntryKind.NORMAL, encode_entry(0, [data]))
         self.driver.applying.take([entry])
-        self.driver.apply(0, self.out, 1 << 20)
-        [frame] = self.out.take().clients[5]
+        self.driver.apply(0, self.outbox, 1 << 20)
+        [frame] = self.outbox.take().clients[5]
         [(request, answer)] = decode_answers(frame[HEADER_BYTES:])
         assert request == index
         code, revision, _ = decode_answer(answer)
@@ -70,8 +70,8 @@ class Led:
     def keepalive(self, number: int, **asked: int) -> list[list[Any]]:
         """The sessions that a keepalive's reply confirms, those it reports gone, and those whose slots are on
         the move."""
-        self.driver.reads._serve_confirm(LeaseCheck(NODE, 5, 77, SESSION_ID, number, **asked), self.out)
-        frames = self.out.take().clients.get(5, [])
+        self.driver.reads._serve_confirm(LeaseCheck(NODE, 5, 77, SESSION_ID, number, **asked), self.outbox)
+        frames = self.outbox.take().clients.get(5, [])
         parts: list[list[Any]] = [[], []]
         for frame in frames:
             assert frame[4] == FrameKind.KEEPALIVE_REPLY
@@ -118,8 +118,8 @@ def test_a_keepalive_with_slots_is_answered_with_slots() -> None:
 @pytest.mark.interpreted
 def test_an_empty_record_is_refused() -> None:
     led = Led()
-    led.driver.intake.submit(Origin(NODE, 5, 9), b"", led.out)
-    [frame] = led.out.take().clients[5]
+    led.driver.intake.submit(Origin(NODE, 5, 9), b"", led.outbox)
+    [frame] = led.outbox.take().clients[5]
     [(request, answer)] = decode_answers(frame[HEADER_BYTES:])
     assert (request, decode_answer(answer).code) == (9, Code.BAD_REQUEST)
 
@@ -127,9 +127,9 @@ def test_an_empty_record_is_refused() -> None:
 @pytest.mark.interpreted
 def test_many_answers_leave_between_entries_each_once() -> None:
     led = Led()
-    led.out = Outbox(NODE, 3)
+    led.outbox = Outbox(NODE, 3)
     early: list[Effects] = []
-    led.out.send = early.append
+    led.outbox.send = early.append
     entries = []
     for index in range(1, 6):  # Two registrations of one session in each of five entries.
         origins = Origin(NODE, 5, 2 * index), Origin(NODE, 6, 2 * index + 1)
@@ -137,17 +137,17 @@ def test_many_answers_leave_between_entries_each_once() -> None:
         data = encode_entry(0, [encode_register(REGISTER)] * 2)
         entries.append(Entry(Term(3), Index(index), EntryKind.NORMAL, data))
     led.driver.applying.take(entries)
-    led.driver.apply(0, led.out, 1 << 20)
+    led.driver.apply(0, led.outbox, 1 << 20)
     sent = [_requests(effects) for effects in early]
     assert sent == [[2, 4, 3, 5], [6, 8, 7, 9]]
-    assert _requests(led.out.take()) == [10, 11]
+    assert _requests(led.outbox.take()) == [10, 11]
 
 
 def test_answers_wait_for_the_end_of_the_round_without_an_early_sender() -> None:
-    out = Outbox(NODE, 1)
-    out.answer(Origin(NODE, 5, 1), encode_answer(Code.OK, 1))
-    out.answer_early()
-    assert _requests(out.take()) == [1]
+    outbox = Outbox(NODE, 1)
+    outbox.answer(Origin(NODE, 5, 1), encode_answer(Code.OK, 1))
+    outbox.answer_early()
+    assert _requests(outbox.take()) == [1]
 
 
 def _requests(effects: Effects) -> list[int]:

@@ -240,5 +240,5 @@ def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds() -> None
     engines.sleep(TTL_MS + 400)
     assert engines.leases() == 0
     applying.is_unsure = False
-    applying.apply(engines.clock.now_ms, Term(0), late.out, late.settings.apply_bytes)
+    applying.apply(engines.clock.now_ms, Term(0), late.outbox, late.settings.apply_bytes)
     assert applying.may_apply

@@ -30,14 +30,14 @@ class Stage:
 
     def __init__(self) -> None:
         led = Led()
-        self.driver, self.out = led.driver, led.out
+        self.driver, self.outbox = led.driver, led.outbox
         self.asked: list[Origin] = []
         shard_map = SimpleNamespace(epoch=lambda slot: 1, group=lambda slot: 9, salt=SALT)
         placement: Any = SimpleNamespace(shard_map=shard_map)
-        here = Groups()
-        here.all[self.driver.group] = self.driver
+        local_groups = Groups()
+        local_groups.all[self.driver.group] = self.driver
         self.questions = PartitionLookups(
-            placement, here, self.out,
+            placement, local_groups, self.outbox,
             lambda part, number, group, record: self.asked.append(Origin(NODE, part, number)),
         )
 
@@ -45,7 +45,7 @@ class Stage:
         """Sends a command for a primitive whose partition is not open here, which starts a lookup."""
         primitive = PrimitiveId(SLOT, Revision(revision))
         command = Command(b"s" * 16, 1, SLOT, 1, 1, 0, primitive, partition, type, 1, (), [], b"")
-        self.driver.intake.submit(Origin(NODE, 3, revision), encode_command(command), self.out)
+        self.driver.intake.submit(Origin(NODE, 3, revision), encode_command(command), self.outbox)
         self.questions.take(self.driver)
         return primitive
 
@@ -63,7 +63,7 @@ def test_a_lookup_from_a_former_leadership_is_ignored(
     answered."""
     stage = Stage()
     stage.use(70, LockMachine.TYPE)
-    stage.driver._leadership_lost(stage.out)
+    stage.driver._leadership_lost(stage.outbox)
     second = stage.use(80, MapMachine.TYPE)
     of_former, of_present = stage.asked
     found = encode_found(Found(Revision(70), LockMachine.TYPE, 0, b"its own"))

@@ -129,7 +129,7 @@ def test_calls_that_wait_at_a_frozen_node_are_lost_at_once_and_others_are_asked_
     engines.run(700)  # Its connections are still open.
     assert answers(engines, passing, 0)[5].code == Code.LOST
     forwarding = engines.up[passing].forwarding
-    assert leader in forwarding.up and forwarding.node_for(GROUP, [leader, third]) == third
+    assert leader in forwarding.connected_peers and forwarding.node_for(GROUP, [leader, third]) == third
     engines.lost_sections -= frozen
     engines.run(500)
     assert forwarding.node_for(GROUP, [leader, third]) == leader
