@@ -1,0 +1,21 @@
+"""Exponential backoff, for every loop that retries."""
+
+from __future__ import annotations
+
+
+class Pauses:
+    """Pauses in seconds that double up to a maximum. The caller sleeps, and adds jitter if it needs any."""
+
+    def __init__(self, first_s: float, max_s: float) -> None:
+        self._first_s = self._next_s = first_s
+        self._max_s = max_s
+
+    def next_s(self) -> float:
+        """Counts a failure, and returns how long to wait."""
+        pause_s = self._next_s
+        self._next_s = min(2 * pause_s, self._max_s)
+        return pause_s
+
+    def reset(self) -> None:
+        """Counts a success."""
+        self._next_s = self._first_s
