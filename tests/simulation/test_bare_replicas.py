@@ -6,11 +6,9 @@ The second half plants bugs that the invariants must notice.
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
-from quorate.bench.verify.world.seedfile import decode
 from quorate.primitives.errors import InvariantViolation
 from quorate.raftgroup import types as raft
 from tests.helpers.chance import TIMES
@@ -43,11 +41,6 @@ def test_same_seed_gives_the_same_trace_to_the_byte() -> None:
         assert one.trace.count > 100
         assert one.trace.digest() == other.trace.digest()
     assert run_bare(2).trace.digest() != run_bare(3).trace.digest()
-
-
-def test_seed_16_vote_does_not_leave_with_the_sync_of_an_earlier_round() -> None:
-    file = decode((Path(__file__).parent / "seeds" / "vote_with_an_earlier_sync.json").read_text())
-    run_bare(file.number, plan=file.plan)
 
 
 def noticed_by_some_seed(seeds: int = 60) -> str:

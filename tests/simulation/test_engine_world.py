@@ -13,6 +13,7 @@ import pytest
 
 from quorate.bench.verify.world.run import VIOLATIONS, Setting, repeat_command, run_seed
 from quorate.bench.verify.world.seedfile import decode
+from quorate.bench.verify.world.target import Fault
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation
@@ -40,30 +41,30 @@ def test_five_nodes_hold_too() -> None:
         assert run_seed(seed, setting).calls > 0
 
 
-def test_sessions_that_a_former_leaders_last_entries_registered_expire_too() -> None:
-    file = decode((SEEDS_KEPT / "expiry_of_a_former_leaders_sessions.json").read_text())
-    run_seed(file.number, file.setting, plan=file.plan)
-
-
 @pytest.mark.long("seeds")
 def test_a_long_queue_of_candidates_is_given_time() -> None:
     """Hundreds of callers lead for up to three seconds each. Together they need about a minute, more than the
-    time limit of one call."""
+    timeout of one call."""
     file = decode((SEEDS_KEPT / "long_line_after_bursts.json").read_text())
     setting = replace(file.setting, heal_ms=45_000)
     world = run_seed(file.number, setting, plan=file.plan)
     assert world.heap.now_ms > setting.fault_ms + setting.heal_ms
 
 
+def test_a_dead_clients_session_lasts_its_timeout_although_the_leaders_clock_jumps() -> None:
+    """The leader takes the jump for a pause of its process. A run ends when its last session has."""
+    setting = Setting(workloads=("counter",), groups=1, fault_ms=5000, sessions_ms=(5000,))
+    death = Fault(4000, "client", 0, {"pick": 0, "how": "die", "length_ms": 10})
+    jumps = [Fault(4100, "clock_jump", 0, {"node": node, "jump_ms": 60_000}) for node in (1, 2, 3)]
+    world = run_seed(1, setting, plan=(death, *jumps))
+    assert set(world.cluster.jumped_ms.values()) == {60_000}
+    assert 7000 < world.heap.now_ms < 12_000
 
-def test_sessions_end_although_their_leaders_clock_jumped_by_minutes() -> None:
-    file = decode((SEEDS_KEPT / "sessions_after_jumps_of_clocks.json").read_text())
-    run_seed(file.number, file.setting, plan=file.plan)
 
-
-def test_nodes_without_a_groups_replica_pass_operations_on() -> None:
+def test_a_cluster_holds_whose_nodes_lack_replicas_of_some_groups() -> None:
     for seed in range(1014, 1014 + TIMES):
-        run_seed(seed, Setting(nodes=5, groups=3, replicas=3, fault_ms=3000))
+        world = run_seed(seed, Setting(nodes=5, groups=3, replicas=3, fault_ms=3000))
+        assert any(len(node.engine.groups) <= 3 for node in world.cluster.up.values())
 
 
 # --- Planted bugs ---------------------------------------------------------------------------------------

@@ -174,6 +174,23 @@ def test_planted_lease_confirmation_by_a_former_leader_is_noticed(
 
 
 @pytest.mark.parametrize("number", range(SEEDS))
+def test_a_session_expires_that_a_new_leader_applies_after_its_election(number: int) -> None:
+    stage = Stage(number)
+
+    def sessions(node: NodeId) -> int:
+        return len(list(stage.cluster.up[node].engine.groups[GROUP].applier.sessions))
+
+    stage.begin(stage.inside, stage.inside.counter("count").increment())
+    stage.until(lambda: sessions(stage.former) == 1)
+    stage.inside.die()
+    stage.stand_still()
+    (successor,) = set(stage.leaders()) - {stage.former}
+    assert sessions(successor) == 0, "the registration was to be applied after the election"
+    stage.until(lambda: sessions(successor) == 1)
+    stage.until(lambda: sessions(successor) == 0)
+
+
+@pytest.mark.parametrize("number", range(SEEDS))
 def test_a_former_leader_serves_no_outdated_read(number: int) -> None:
     assert counts(number) == (2, 2)
 

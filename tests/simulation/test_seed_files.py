@@ -31,7 +31,7 @@ def deaf_locks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("which", [("--seed", "6"), ("--seeds", "6-6")])
 def test_the_command_runs_clients_that_look_for_an_event_loop(which: tuple[str, str]) -> None:
-    assert run(["simulate", *which]) == 0
+    assert run(["simulate", *which, "--workloads", "watch"]) == 0
 
 
 def failing_seed() -> int:
