@@ -202,7 +202,9 @@ def replace(call: Call, value: Any, expected: Any, *, absent_is: int | None = No
     at = number(call, expected, "the revision")
     content = freeze(value)
     step = change(content, call.position)
-    return _conditional(call, _of(at, absent_is), step, content, None, _not_of(at, absent_is))
+    return _conditional(
+        call, _of(at, absent_is), step, gives=content, wants=None, otherwise=_not_of(at, absent_is)
+    )
 
 
 def remove(call: Call, args: list[Any]) -> Effect:
@@ -211,7 +213,7 @@ def remove(call: Call, args: list[Any]) -> Effect:
     if not args or args[0] is None:
         return _conditional(call, _there, step, ABSENT, None)
     at = number(call, args[0], "the revision")
-    return _conditional(call, _of(at, None), step, ABSENT, None, _not_of(at, None))
+    return _conditional(call, _of(at, None), step, gives=ABSENT, wants=None, otherwise=_not_of(at, None))
 
 
 def pop(call: Call) -> Effect:

@@ -105,18 +105,39 @@ def _check(
         progress(done, total)
     reads, unjudged = check_reads(history.calls)
     judgements += [
-        Judgement("reads", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.read,
-                  window=one.window)
+        Judgement(
+            "reads",
+            one.title,
+            VIOLATION if one.reason else VALID,
+            calls=one.judged,
+            reason=one.reason,
+            blocked=one.read,
+            window=one.window,
+        )
         for one in reads
     ]
     judgements += [
-        Judgement("watch", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
-                  window=one.window)
+        Judgement(
+            "watch",
+            one.title,
+            VIOLATION if one.reason else VALID,
+            calls=one.judged,
+            reason=one.reason,
+            blocked=one.call,
+            window=one.window,
+        )
         for one in check_watches(history.calls)
     ]
     judgements += [
-        Judgement("promise", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
-                  window=list(one.window))
+        Judgement(
+            "promise",
+            one.title,
+            VIOLATION if one.reason else VALID,
+            calls=one.judged,
+            reason=one.reason,
+            blocked=one.call,
+            window=list(one.window),
+        )
         for one in check_promises(history.calls)
     ]
     return Verdict(judgements, len(history.calls), unjudged)

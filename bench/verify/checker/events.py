@@ -65,7 +65,14 @@ def event_of(call: Call) -> Event:
     revision = number(call, returned.get("revision"), "the revision")
     partition = number(call, returned.get("partition", 0), "the partition")
     value = freeze(returned.get("value")) if returned["kind"] == "put" else ABSENT
-    return Event(call, returned["kind"], freeze(returned.get("key")), value, revision, partition)
+    return Event(
+        call,
+        returned["kind"],
+        freeze(returned.get("key")),
+        value=value,
+        revision=revision,
+        partition=partition,
+    )
 
 
 def change_of(call: Call) -> Change | None:

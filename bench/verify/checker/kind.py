@@ -27,7 +27,7 @@ def first_argument(call: Call) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """What the checker knows of one type of primitive."""
+    """The checker's description of one type of primitive."""
 
     name: str
     """The name in histories."""

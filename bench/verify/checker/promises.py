@@ -110,7 +110,7 @@ def _grants(calls: list[Call]) -> list[_Grant]:
 
 
 def _in_the_way(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
-    """Those of the ``held`` grants that exclude ``grant``. ``limit``: the permits of a semaphore."""
+    """The ``held`` grants that exclude ``grant``. ``limit``: the permits of a semaphore."""
     call = grant.call
     match call.kind:
         case "group":

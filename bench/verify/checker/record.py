@@ -248,7 +248,17 @@ class _Reader:
             self.wrong(wrong)
         extra = {field: value for field, value in event.items() if field not in _INVOKE_FIELDS}
         self._check_extra(read, extra)
-        call = Call(process, time_us, kind, name, op, args, read or READS[0], extra, self.number)
+        call = Call(
+            process,
+            start_us=time_us,
+            kind=kind,
+            name=name,
+            op=op,
+            args=args,
+            read=read or READS[0],
+            extra=extra,
+            line=self.number,
+        )
         self._open[process] = call
         self.calls.append(call)
 

@@ -29,8 +29,15 @@ def cut(part: Part, line: int) -> Part:
 def opened(call: Call) -> Call:
     """The call as known before it ended."""
     return Call(
-        call.process, call.start_us, call.kind, call.name, call.op, call.args, call.read, call.extra,
-        call.line,
+        call.process,
+        call.start_us,
+        call.kind,
+        call.name,
+        call.op,
+        args=call.args,
+        read=call.read,
+        extra=call.extra,
+        line=call.line,
     )
 
 

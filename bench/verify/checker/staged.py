@@ -90,7 +90,7 @@ def token_of(call: Call) -> int:
 
 
 def shown(token: int) -> Any:
-    """What a query may return for a result of :func:`token_of`."""
+    """The values that a query may return for a result of :func:`token_of`."""
     return token if token > 0 else ANY
 
 

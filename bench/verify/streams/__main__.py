@@ -79,7 +79,7 @@ def _run(number: int, setting: Setting, *, verbose: bool, history: Path | None =
     digest = world.trace.digest()
     print(
         f"seed {number}: {world.calls} calls, {world.ended_ms} ms, {world.trace.count} lines, "
-        f"trace {digest}, {took:.2f} s of processor", flush=True,
+        f"trace {digest}, {took:.2f} s of CPU time", flush=True,
     )
     return digest
 
@@ -110,7 +110,7 @@ def main() -> int:
             return 1
     took, count = time.process_time() - began_cpu, len(arguments.seeds) * (1 + arguments.twice)
     print(
-        f"{count} runs hold, in {time.perf_counter() - began:.1f} s: {took:.1f} s of one processor, "
+        f"{count} runs hold, in {time.perf_counter() - began:.1f} s: {took:.1f} s of CPU time, "
         f"{count / took * 3600:.0f} an hour"
     )
     return 0

@@ -69,7 +69,7 @@ class ProcessDead(BaseException):
 
 
 class Record:
-    """The founding record of a node, which outlives its processes; see
+    """The bootstrap record of a node, which outlives its processes; see
     :class:`~quorate.shards.runtime.peers.bootstrap.NodeRecord`."""
 
     def __init__(self, store_id: bytes) -> None:
@@ -126,7 +126,7 @@ class _Store(SimStore):
 
 
 class SimPlatform:
-    """What one process of a node gets from its surroundings."""
+    """The simulated surroundings of one process of a node."""
 
     def __init__(
         self, heap: TrioHeap, host: Host, disk: Disk, record: Record, clock: Clock, random: Random,

@@ -29,7 +29,7 @@ from quorate.router.links.link import ByteLink, SocketLink
 T = TypeVar("T")
 EARLY_MS: Final = 2
 IMPATIENCE: Final = 8
-"""One in so many calls with a time limit is cancelled much earlier."""
+"""One in so many calls with a timeout is cancelled much earlier."""
 PATIENT_MS: Final = 100
 """Calls with a lower limit are never cancelled earlier."""
 
@@ -64,7 +64,7 @@ class ClientProcess:
         self.number: Final = number
         self.name: Final = f"c{number}"
         self.openers: Openers | None = None
-        """What callers use; None: the client has not connected yet."""
+        """The client that callers use; None: the client has not connected yet."""
         self.is_dying = False
         self.has_ended = False
         self.host: Final = internet.host(self.name)
@@ -96,7 +96,7 @@ class ClientProcess:
                     recorder, names = self._history
                     granted = partial(self._granted, recorder)
                     self.openers = RecordingClient(
-                        client.namespace, client, recorder, self.name, names, granted
+                        client.namespace, client, recorder, client=self.name, names=names, granted=granted
                     )
                 await body(client, self.openers)
         self.has_ended = True
@@ -106,7 +106,7 @@ class ClientProcess:
         self._trace(self.name, "is gone")
 
     def die(self, *, silently: bool) -> None:
-        """Kills the process; ``silently``: together with its computer."""
+        """Kills the process; ``silently``: together with its host."""
         self.is_dying = True
         self._internet.kill(self.host, silently=silently)
         self._scope.cancel()

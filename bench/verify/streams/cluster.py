@@ -69,8 +69,14 @@ class StreamCluster:
         name = f"n{node}"
         self.hosts[node] = self.internet.host(name)
         platform = SimPlatform(
-            self.heap, self.hosts[node], self.disks[node], self._records[node], self.clocks[node],
-            self.seed.stream(f"boot/{node}/{self.boots}"), partial(self._wrote, node), self._sync_ms[node],
+            self.heap,
+            host=self.hosts[node],
+            disk=self.disks[node],
+            record=self._records[node],
+            clock=self.clocks[node],
+            random=self.seed.stream(f"boot/{node}/{self.boots}"),
+            wrote=partial(self._wrote, node),
+            sync_ms=self._sync_ms[node],
         )
         config = config_of(
             node, len(self.nodes), groups=self._groups, replicas=self._replicas, engine=self._settings
@@ -81,13 +87,13 @@ class StreamCluster:
         self.nursery.start_soon(boot.run, partial(self._ended, node))
 
     def crash(self, node: NodeId) -> None:
-        """Kills the process; half of the time the whole computer, so that its sockets are never closed."""
+        """Kills the process; half of the time the whole host, so that its sockets are never closed."""
         boot = self.up.pop(node)
         boot.die()
         silently = self._losses.randrange(2) > 0
         self.internet.kill(self.hosts[node], silently=silently)
         kept, count = self.disks[node].crash(self._losses)
-        how = "with its computer" if silently else "alone"
+        how = "with its host" if silently else "alone"
         self.trace(f"n{node}", f"dies {how}, {kept} of {count} unsynced batches survive")
         self.heap.after(STOP_MS, partial(self._expect_end, boot))
 

@@ -1,7 +1,7 @@
 """The simulated network: hosts, their listeners, the routes between hosts, and faults.
 
 A host is one boot of a node, or one client. If its process dies, the system closes its sockets. If its
-computer dies, nobody is notified. The next boot has the same name.
+host dies, nobody is notified. The next boot has the same name.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class Host:
         del self.sockets[descriptor]
 
     def die(self, *, silently: bool) -> None:
-        """Ends the process; ``silently``: together with its computer, so that nobody is notified."""
+        """Ends the process; ``silently``: together with its host, so that nobody is notified."""
         self.is_dead = True
         for socket in list(self.sockets.values()):
             if silently:
@@ -168,7 +168,7 @@ class Internet:
         self._routes: Final[dict[tuple[str, str], SimRoute]] = {}
         self._hosts: Final[dict[str, Host]] = {}
         self._silent: Final[set[str]] = set()
-        """Names of dead computers: connecting to them gets no answer at all."""
+        """Names of dead hosts: connecting to them gets no answer at all."""
         self._refusing: Final[dict[str, int]] = {}
         self._pairs: Final[list[tuple[SimSocket, SimSocket]]] = []
         self._made = 0
@@ -186,7 +186,7 @@ class Internet:
             self._silent.add(host.name)
 
     def is_silent(self, name: str) -> bool:
-        """Whether the computer of that name is dead."""
+        """Whether the host of that name is dead."""
         return name in self._silent
 
     def delay_ms(self) -> int:
@@ -293,11 +293,22 @@ class Internet:
         shape = Shape.draw(self.random)
         self.trace("net", f"{name} is made, {shape}")
         near = SimSocket(
-            target.name, port, self.route(source.name, target.name), shape, self.random, name, source.release
+            target.name,
+            port,
+            self.route(source.name, target.name),
+            shape=shape,
+            random=self.random,
+            name=name,
+            release=source.release,
         )
         far = SimSocket(
-            source.name, 40_000 + self._made, self.route(target.name, source.name), shape, self.random,
-            f"{target.name}<{source.name}#{self._made}", target.release,
+            source.name,
+            40_000 + self._made,
+            self.route(target.name, source.name),
+            shape=shape,
+            random=self.random,
+            name=f"{target.name}<{source.name}#{self._made}",
+            release=target.release,
         )
         near.other, far.other = far, near
         source.adopt(near)

@@ -30,7 +30,9 @@ class SimPoller:
 
     def watch(self, fd: int, arrived: Callable[[], None], /) -> None:
         if fd in self._watched:
-            raise InvariantViolation(f"descriptor {fd} is watched twice: its former socket was not forgotten")
+            raise InvariantViolation(
+                f"descriptor {fd} is watched twice: its previous socket was not forgotten"
+            )
         socket = self._sockets[fd]
         self._watched[fd] = socket, arrived
         socket.watcher = self._stir

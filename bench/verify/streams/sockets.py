@@ -68,7 +68,7 @@ class Route(Protocol):
 
     @property
     def is_silent(self) -> bool:
-        """Whether the sending computer is dead."""
+        """Whether the sending host is dead."""
 
     def delay_ms(self) -> int:
         """The delay of the next packet."""
@@ -111,7 +111,7 @@ class SimSocket:
         self._lost = False
         """Nothing reaches the other end any more, and neither end is notified."""
         self._vanished = False
-        """Its computer died."""
+        """Its host died."""
         self._options: dict[tuple[int, int], int] = {}
         self.watcher: Callable[[], None] | None = None
         """Called when there may be something to read."""
@@ -251,7 +251,7 @@ class SimSocket:
         return bool(self.descriptor >= 0 or self._under_way)
 
     def vanish(self) -> None:
-        """Notes that its computer has died. A later sender gets a reset from the computer's next boot."""
+        """Notes that its host has died. A later sender gets a reset from the host's next boot."""
         self._vanished = True
         self._under_way.clear()
         self._arrived.clear()

@@ -1,4 +1,4 @@
-"""Conditional writes, and writes that return the former value."""
+"""Conditional writes, and writes that return the previous value."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ GUESSES: Final = (0, 1, 2)
 
 
 class ConditionWorkload(Workload):
-    """Every conditional write, and every one that returns the former value, on a map, a value and a counter.
-    Only the checker judges the results."""
+    """Every conditional write, and every one that returns the previous value, on a map, a value and a
+    counter. Only the checker judges the results."""
 
     NAME = "conditions"
     IS_RECORDED = True

@@ -40,7 +40,9 @@ KEPT: Final = 300
 
 def _entry(key: str, entry: KvEntry) -> Entry:
     place, value = encode_key(key), freeze(entry.value)
-    return Entry(place, freeze(key), value, entry.revision, entry.created, entry.changes)
+    return Entry(
+        place, freeze(key), value, revision=entry.revision, created=entry.created, changes=entry.changes
+    )
 
 
 class KvWorkload(Workload):
@@ -162,7 +164,7 @@ class KvWorkload(Workload):
         check_real_time(self.history.operations)
 
     def _judge(self, words: list[Any], result: TransactionResult, states: _States) -> None:
-        call = Call("a caller", 0, "kv", self.name, "transact", words)
+        call = Call("a caller", 0, "kv", name=self.name, op="transact", args=words)
         call.outcome, call.result, call.position = "ok", from_plain(to_plain(result)), result.revision
         before, after = states.at(result.revision - 1), states.at(result.revision)
         if KvModel().effect(call).step((before, result.revision - 1)) != ((after, result.revision),):
@@ -170,7 +172,7 @@ class KvWorkload(Workload):
 
 
 class _States:
-    """What the entries were at each revision, by the events of a watch."""
+    """The entries at each revision, by the events of a watch."""
 
     def __init__(self, name: str, oldest: int, entries: Entries) -> None:
         self._name: Final = name
@@ -189,7 +191,7 @@ class _States:
             place, key, value = encode_key(event.key), freeze(event.key), freeze(event.value)
             old = now.get(place)
             created, changes = (event.revision, 1) if old is None else (old.created, old.changes + 1)
-            now[place] = Entry(place, key, value, event.revision, created, changes)
+            now[place] = Entry(place, key, value, event.revision, created, changes=changes)
             if (key, value) in self._values:
                 raise HistoryViolation(f"{self._name}: {key} got the value {value} twice")
             self._values.add((key, value))

@@ -119,7 +119,7 @@ class LockWorkload(Workload):
             await grant.release()
 
     async def _work(self, grant: Held, runtime: Runtime) -> None:
-        """What a holder does."""
+        """The holder's work."""
         number = self.guarded.read(grant.token)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 5, 50, 400, 3000)))
         sure = grant.state in HELD

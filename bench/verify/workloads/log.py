@@ -35,7 +35,7 @@ class LogWorkload(Workload):
         self.consumed = 0
         self._appended = 0
         self._values: dict[int, int] = {}
-        """What was seen at each index."""
+        """The entry that was seen at each index."""
         self._wanted = dict.fromkeys([f"consumer {number}" for number in range(CONSUMERS)], 0)
         """By consumer, the index after the last entry that it got."""
 

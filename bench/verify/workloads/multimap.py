@@ -30,7 +30,7 @@ class MultimapWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         of = client.multimap(self.name, pinned=True)
         if runtime.random.randrange(4):
-            # Few time limits: the checker tries each call of unknown outcome at every place in the order.
+            # Few timeouts: the checker tries each call of unknown outcome at every place in the order.
             limit_ms = 2000 if runtime.random.randrange(8) == 0 else None
             await attempt(runtime, limit_ms, self._change(of, runtime))
             return

@@ -94,7 +94,7 @@ class _Object:
         return await attempt(self.runtime, limit_ms, call)
 
     async def shuffle(self, *calls: tuple[Any, ...]) -> None:
-        """Makes the calls in a random order, some with a time limit."""
+        """Makes the calls in a random order, some with a timeout."""
         for call in self.runtime.random.sample(calls, len(calls)):
             await self.call(*call, limit_ms=self.runtime.random.choice(LIMITS_MS))
 
@@ -142,7 +142,7 @@ async def _etcd(etcd: _Object, n: int) -> None:
         return
     # Comparing the values of a range makes a transaction a large one, which needs an event loop.
     end = b"c" if trio.lowlevel.in_trio_task() else b""
-    check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, 0, value, end)
+    check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, number=0, value=value, range_end=end)
     await etcd.shuffle(
         *_of_lease(n), ("transact", [], [EtcdPut(b"b", value, n)]),
         ("transact", [check], [EtcdPut(b"a", b"", n), EtcdRange(b"a", b"c")], [EtcdRange(b"a")]),

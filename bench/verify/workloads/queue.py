@@ -17,7 +17,7 @@ PUT_BACK_MS: Final = 4000
 
 
 class _Element:
-    """What is known of one element."""
+    """The known history of one element."""
 
     __slots__ = ("begun_ms", "offered_ms", "taken")
 

@@ -59,17 +59,19 @@ class ReadWorkload(Workload):
         elif kind < 6:
             await self._hand(client, entries, runtime)
         elif kind < 8:
-            await self._read(client, entries, runtime, key, LINEARIZABLE, self._acknowledged(key, runtime, 0))
+            await self._read(
+                client, entries, runtime, key, level=LINEARIZABLE, floor=self._acknowledged(key, runtime, 0)
+            )
         elif kind < 11:
             age_ms = runtime.random.choice(AGES_MS)
             floor = self._acknowledged(key, runtime, age_ms)
-            await self._read(client, entries, runtime, key, Stale(age_ms / 1000), floor)
+            await self._read(client, entries, runtime, key, level=Stale(age_ms / 1000), floor=floor)
         elif kind < 15 and self._handed:
             handed = runtime.random.choice(self._handed)
             floor = handed.seen.get(key, 0)
-            await self._read(client, entries, runtime, key, Causal(handed.position), floor)
+            await self._read(client, entries, runtime, key, level=Causal(handed.position), floor=floor)
         else:
-            await self._read(client, entries, runtime, key, SEQUENTIAL, 0)
+            await self._read(client, entries, runtime, key, level=SEQUENTIAL, floor=0)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         entries = client.map(self.name, pinned=self._pinned)
@@ -77,7 +79,7 @@ class ReadWorkload(Workload):
             for level in (LINEARIZABLE, SEQUENTIAL, Stale(1.0)):
                 floor = self._acknowledged(key, runtime, 1000 if isinstance(level, Stale) else 0)
                 floor = 0 if level is SEQUENTIAL else floor
-                await self._read(client, entries, runtime, key, level, floor)
+                await self._read(client, entries, runtime, key, level, floor=floor)
 
     def died(self, client: Openers) -> None:
         self._seen.pop(client, None)

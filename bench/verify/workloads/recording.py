@@ -83,7 +83,7 @@ class RecordingClient(Openers):
 
     def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
         """The handle, or one in its place that records its calls. ``permits``: those that a semaphore is
-        created with. Primitives that lie together are one object, whose workload calls :meth:`record`."""
+        created with. Primitives that are co-located are one object, whose workload calls :meth:`record`."""
         if handle.name.partition("/")[0] not in self._names or handle.together is not None:
             return handle
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
@@ -176,7 +176,7 @@ class _RecordedHandle:
             if name == "transact":
                 shown = spelled(*args, **named)
             return self._client.record(
-                kind.name, self._handle.name, op, shown, lambda: made(*args, **named), read, **self._more
+                kind.name, self._handle.name, op, shown, lambda: made(*args, **named), read=read, **self._more
             )
 
         return call

@@ -1,4 +1,4 @@
-"""What a workload needs of the place where it runs."""
+"""The interface between a workload and the simulator or event loop that runs it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 class TimeLimit(Exception):
-    """The call was cancelled at its time limit: it may or may not have taken effect."""
+    """The call was cancelled at its timeout: it may or may not have taken effect."""
 
 
 class Runtime(Protocol):
@@ -37,5 +37,5 @@ class Runtime(Protocol):
 
 
 async def within(runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]]) -> T:
-    """The result of ``call``; ``limit_ms`` None: without a time limit."""
+    """The result of ``call``; ``limit_ms`` None: without a timeout."""
     return await (call() if limit_ms is None else runtime.within(limit_ms, call))

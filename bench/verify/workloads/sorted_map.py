@@ -17,7 +17,7 @@ NEIGHBOURS: Final = {
     "floor": lambda found, key: found <= key, "ceiling": lambda found, key: found >= key,
     "lower": lambda found, key: found < key, "higher": lambda found, key: found > key,
 }
-"""What must be true of a neighbour."""
+"""The condition that a neighbour must meet."""
 
 
 class SortedMapWorkload(Workload):

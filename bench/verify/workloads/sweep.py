@@ -102,7 +102,7 @@ class SweepWorkload(Workload):
 
 
 async def _listed(handle: Any) -> Any:
-    """What a new watch lists first: a value, the items of a map, or the elements of a set."""
+    """The first listing of a new watch: a value, the items of a map, or the elements of a set."""
     found = []
     async with handle.watch(initial=True, progress=True) as events:
         while (event := await anext(events)).kind != "progress":

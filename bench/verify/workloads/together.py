@@ -19,7 +19,7 @@ AT_ONCE: Final = (2, 3, 5, 12, 80)
 
 class TogetherWorkload(RegisterWorkload):
     """Concurrent puts into a map of one partition, and concurrent increments of a counter, each with its own
-    time limit. Puts of one caller must have revisions in the order of the calls."""
+    timeout. Puts of one caller must have revisions in the order of the calls."""
 
     NAME = "together"
     IS_RECORDED = False

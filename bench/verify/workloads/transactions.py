@@ -30,7 +30,7 @@ MAIL: Final = ("queue", "mail")
 AUDIT: Final = ("log", "audit")
 KEYS: Final = ("a", "b", "c")
 LIMITS_MS: Final = (None, None, None, None, None, 5, 20, 200, 2000)
-"""Time limits of transactions. The short ones cancel some while they are on their way."""
+"""Timeouts of transactions. The short ones cancel some while they are on their way."""
 WAIT_MS: Final = 1000
 """How long a caller waits for mail, or watches."""
 WAITING_MAX: Final = 2

@@ -19,14 +19,14 @@ DRAIN_LIMIT_MS: Final = 90_000
 
 
 class _Known:
-    """What is known of a submitted task."""
+    """The known history of a submitted task."""
 
     __slots__ = ("done", "holder", "token")
 
     def __init__(self) -> None:
         self.token = 0
         self.holder: tuple[Openers, Task] | None = None
-        """The worker that has it, unless it has begun to finish it or has a time limit."""
+        """The worker that has it, unless it has begun to finish it or has a timeout."""
         self.done = False
 
 
@@ -94,7 +94,7 @@ class WorkQueueWorkload(Workload):
             return
         self._given(client, task, is_limited=limit is not None)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 50, 400, 3000)))
-        if limit is None or runtime.random.randrange(4):  # Others are forgotten until their time limit.
+        if limit is None or runtime.random.randrange(4):  # Others are forgotten until their timeout.
             await self._end(task, runtime)
 
     async def _end(self, task: Task, runtime: Runtime) -> None:
@@ -144,7 +144,7 @@ class WorkQueueWorkload(Workload):
     def _given(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
         known = self._tasks.setdefault(task.id, _Known())
         if is_limited and task.token < known.token:
-            return  # The answer came so late that the time limit was over, and the next worker has the task.
+            return  # The answer came so late that the timeout was over, and the next worker has the task.
         if known.done:
             raise HistoryViolation(f"{self.name}: task {task.id} is given to a worker after it was completed")
         if known.holder is not None and known.holder[1].state in HELD:

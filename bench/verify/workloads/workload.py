@@ -8,7 +8,7 @@ from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.router.client.openers import Openers
 
 LIMITS_MS: Final = (None, None, None, 200, 2000)
-"""Time limits of calls; None: no limit."""
+"""Timeouts of calls; None: no limit."""
 
 
 class Workload:

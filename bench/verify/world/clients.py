@@ -29,7 +29,7 @@ POLLS_MAX: Final = 10_000
 
 
 class Addresses(Protocol):
-    """What a client can dial."""
+    """A cluster that a client can dial."""
 
     @property
     def nodes(self) -> Sequence[NodeId]:
@@ -71,10 +71,19 @@ class SimClient(Openers):
         )
         port = SimPort(self)
         super().__init__("", port)
-        self.openers: Final[Openers] = self if history is None else RecordingClient(
-            "", port, history[0], self._who, history[1], partial(self._granted, history[0])
+        self.openers: Final[Openers] = (
+            self
+            if history is None
+            else RecordingClient(
+                "",
+                port,
+                history[0],
+                client=self._who,
+                names=history[1],
+                granted=partial(self._granted, history[0]),
+            )
         )
-        """What callers use: this client, or one that records their calls."""
+        """The client that callers use: this one, or one that records their calls."""
         self._grants: dict[Held, Callable[[], None]] = {}
         """Grants that may be held, each with the action that records the loss of its lease."""
         self._wires: dict[int, Wire] = {}

@@ -76,7 +76,7 @@ class Seed:
 
 
 class Clock:
-    """A computer's monotonic clock, which may run fast or slow. It is the engine's clock port."""
+    """A host's monotonic clock, which may run fast or slow. It is the engine's clock port."""
 
     __slots__ = ("_base_ms", "_heap", "_since_ms", "rate_ppm")
 

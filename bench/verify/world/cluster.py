@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.failpoints import Failpoints
-from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.nodes import Ledgers, SimNode
 from quorate.bench.verify.world.operator import Operator
 from quorate.bench.verify.world.target import Details
@@ -39,7 +39,7 @@ START_MS: Final = 100_000
 Watcher = Callable[[NodeId], None]
 
 
-class Cluster(Computers[bytes, SimNode]):
+class Cluster(Hosts[bytes, SimNode]):
     """Nodes with their disks and clocks, and the network between them. Faults act on it."""
 
     def __init__(
@@ -206,8 +206,8 @@ class Cluster(Computers[bytes, SimNode]):
             self.restart(node)
 
     def upgrade(self) -> bytes | None:
-        """What ``quorate cluster upgrade`` logs. None if it refuses, or if no node with today's release leads
-        group 0. Operators do not run it within the second in which a node's release changes."""
+        """The record of ``quorate cluster upgrade``. None if it refuses, or if no node with today's release
+        leads group 0. Operators do not run it within the second in which a node's release changes."""
         for _, node in sorted(self.up.items()):
             system = node.engine.groups.get(SYSTEM_GROUP)
             if system is None or not system.leads or node.levels != OWN_LEVELS:

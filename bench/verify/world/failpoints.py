@@ -40,7 +40,7 @@ class Failpoints:
         self.struck: Counter[str] = Counter()
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:
-        """Kills the node when it passes the point for the ``hits``-th time. Replaces the former
+        """Kills the node when it passes the point for the ``hits``-th time. Replaces the previous
         :meth:`arm`."""
         self._armed[node] = point, hits
 

@@ -357,7 +357,7 @@ MOVES: Final = ("move", "new_group", "merge")
 CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
-"""The cluster begins with a former release, and gets today's node by node."""
+"""The cluster begins with an older release, and gets today's node by node."""
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(_one_node, _crash_one),
     "crash_minority": Kind(_nodes, _crash),

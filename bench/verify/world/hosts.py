@@ -34,7 +34,7 @@ class Process(Endpoint[S_contra], Protocol[S_contra]):
 P = TypeVar("P", bound=Process[Any])
 
 
-class Computers(Generic[S, P]):
+class Hosts(Generic[S, P]):
     """Most of :class:`~quorate.bench.verify.world.target.Target`. Subclasses start the processes."""
 
     def __init__(
@@ -62,7 +62,7 @@ class Computers(Generic[S, P]):
         self._losses = seed.stream("losses")
 
     def add(self, node: NodeId, *, start_ms: int) -> None:
-        """Adds a computer with an empty disk."""
+        """Adds a host with an empty disk."""
         self.nodes.append(node)
         self.disks[node] = Disk()
         self.clocks[node] = Clock(self.heap, start_ms=start_ms)

@@ -119,7 +119,7 @@ class GroupChecks:
         self._sums: dict[Index, int] = {}
 
     def started(self, replica: ReplicaId) -> None:
-        """Forgets the former boot of a replica that starts from its disk."""
+        """Forgets the previous boot of a replica that starts from its disk."""
         self._seen[replica] = _Seen()
 
     def wrote(self, log: Log, entries: Sequence[Entry]) -> None:
@@ -338,7 +338,7 @@ class SessionChecks:
         self._former: dict[ReplicaId, frozenset[int]] = {}
 
     def started(self, replica: ReplicaId) -> None:
-        """Forgets the former boot of a replica that starts from its disk."""
+        """Forgets the previous boot of a replica that starts from its disk."""
         self._former.pop(replica, None)
 
     def observed(self, replica: ReplicaId, applied: Index, alive: Iterable[int]) -> None:

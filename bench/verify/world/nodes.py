@@ -106,7 +106,7 @@ class SimNode:
         self._died = died
         self._releases = releases
         self.levels: Final = releases[node]
-        """Those that its release knows."""
+        """The feature levels that its release knows."""
         self._release: Final = Release(node, self.levels)
         random: Random = seed.stream(f"engine/{node}/{boot}")
         self.store = SimStore(disk, self._wrote, partial(self._passes, "before_write"))

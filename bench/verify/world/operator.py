@@ -46,7 +46,7 @@ SLOTS_MAX: Final = 40
 """The most slots without rows that a move takes."""
 SPARE_AFTER_S: Final = 2
 RETURNS_MAX: Final = 2
-"""How often nodes go back to the former release."""
+"""How often nodes go back to the older release."""
 NEW: Final = ReplicaId(0)
 
 Work = Generator[bytes | None, ClusterState, None]
@@ -54,7 +54,7 @@ Work = Generator[bytes | None, ClusterState, None]
 
 
 class Changeable(Protocol):
-    """What the operator needs of a cluster."""
+    """A cluster, as the operator uses it."""
 
     @property
     def state(self) -> ClusterState | None:
@@ -71,7 +71,7 @@ class Changeable(Protocol):
         """Installs a release on a node, and restarts the node if it runs."""
 
     def upgrade(self) -> bytes | None:
-        """What ``quorate cluster upgrade`` logs, or None if it refuses."""
+        """The record of ``quorate cluster upgrade``, or None if it refuses."""
 
     def slots_with_rows(self, group: GroupId) -> list[int]:
         """The slots in which a replica of the group has rows."""
@@ -164,7 +164,7 @@ class Operator:
             state = yield setting_record(Setting.PAUSED, True)
 
     def _former(self) -> list[NodeId]:
-        """The nodes with a former release."""
+        """The nodes with an older release."""
         return [node for node, release in self._cluster.releases.items() if release != OWN_LEVELS]
 
     def _install(self, pick: int) -> Work:
@@ -290,7 +290,7 @@ class Operator:
             state = yield None if groups else forget_record(node)
 
     def _replace(self, group: GroupId, former: NodeId | None, following: NodeId | None) -> Work:
-        """Replaces one node of a group by another, and waits until the former replica is gone.
+        """Replaces one node of a group by another, and waits until the previous replica is gone.
 
         The balancer may have begun a change before it was paused. If the new replica's node is lost, that
         change cannot end. Then, as the balancer would, this replaces the lost node instead of ``former``.

@@ -61,7 +61,7 @@ class Outcome:
     tail: tuple[str, ...] = ()
     """The trace's last lines, after a violation."""
     events: Counter[str] = field(default_factory=Counter)
-    """What happened to the journal of a database, such as takeovers and copies."""
+    """Events of the journal of a database, such as takeovers and copies."""
 
     @property
     def sort(self) -> str:
@@ -89,10 +89,20 @@ def play(
         if _violation(again) is not None or again.trace.digest() != world.trace.digest():
             violation = "two runs left different traces"
     return Outcome(
-        number, setting, world.nemesis.plan, world.trace.digest(), time.perf_counter() - began,
-        world.heap.steps, world.heap.now_ms, world.calls_of, world.nemesis.begun,
-        world.cluster.failpoints.struck, judged, violation,
-        () if violation is None else tuple(world.trace.tail), world.cluster.events,
+        number,
+        setting,
+        world.nemesis.plan,
+        digest=world.trace.digest(),
+        seconds=time.perf_counter() - began,
+        steps=world.heap.steps,
+        simulated_ms=world.heap.now_ms,
+        calls=world.calls_of,
+        faults=world.nemesis.begun,
+        points=world.cluster.failpoints.struck,
+        judged=judged,
+        violation=violation,
+        tail=() if violation is None else tuple(world.trace.tail),
+        events=world.cluster.events,
     )
 
 

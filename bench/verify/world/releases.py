@@ -1,7 +1,7 @@
 """Checks that no simulated node is given anything that its release does not know.
 
-All simulated nodes run today's code. One that plays a former release only tells its peers so. Peers must then
-send it, and log for it, nothing but what that release knows. What is listed here belongs to a former level;
+All simulated nodes run today's code. One that plays an older release only tells its peers so. Peers must then
+send it, and log for it, nothing but what that release knows. What is listed here belongs to an older level;
 everything else to the newest, so that an addition is checked without a change here.
 """
 
@@ -77,7 +77,7 @@ _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
 
 
 class Release:
-    """What the release of one boot of a node knows."""
+    """The features of the release that one boot of a node runs."""
 
     __slots__ = ("_levels", "_node", "is_newest")
 

@@ -142,7 +142,7 @@ class World:
         return cluster
 
     def _draw_release(self) -> Levels:
-        """What the nodes know at first: with the fault ``upgrade`` they have a former release."""
+        """The nodes' first feature levels: with the fault ``upgrade`` they have an older release."""
         if UPGRADE not in self.setting.faults:
             return OWN_LEVELS
         return Levels(LEVEL_MIN, self.seed.stream("releases").randrange(LEVEL_MIN, LEVEL))

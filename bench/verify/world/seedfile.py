@@ -69,8 +69,8 @@ def decode(text: str) -> SeedFile:
         plan = tuple(_fault(one, BACKENDS[setting.backend]) for one in _typed(plain, "faults", list))
         _check_nodes(plan, setting.nodes)
         return SeedFile(
-            _typed(plain, "product", str), _typed(plain, "seed", int), setting, plan,
-            _typed(plain, "digest", str), plain.get("violation"),
+            _typed(plain, "product", str), _typed(plain, "seed", int), setting, plan=plan,
+            digest=_typed(plain, "digest", str), violation=plain.get("violation"),
         )
     except KeyError as error:
         raise SeedFileError(f"{error.args[0]!r} is missing") from None

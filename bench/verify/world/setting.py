@@ -28,7 +28,7 @@ EVER_KNOWN: Final = frozenset({
     "bounded", "conditions", "counter", "election", "key", "list", "lock", "names", "presence", "queue",
     "reads", "register", "set", "together", "value", "watch", "watch-log", "watch-log-pinned",
 })
-"""Workloads that hold with every release. Only they run where nodes begin with a former one."""
+"""Workloads that hold with every release. Only they run where nodes begin with an older one."""
 SIZES: Final = {
     "nodes": (1, 9), "groups": (1, 64), "replicas": (1, 9), "clients": (0, 100), "callers": (0, 100),
     "names": (0, 20_000), "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
@@ -58,8 +58,8 @@ class Setting:
     faults: tuple[str, ...] = USUAL
     """Kinds of faults; each seed draws its own mix."""
     backend: str = field(default=RAFT, repr=False)
-    """What keeps the data. With ``postgres``, ``nodes`` counts processes. A trace begins with the other
-    fields."""
+    """The back end that keeps the data. With ``postgres``, ``nodes`` counts processes. A trace begins with
+    the other fields."""
     FAULTS: ClassVar[Collection[str]] = KINDS.keys()
     """All kinds that there are with Raft."""
 
@@ -84,7 +84,7 @@ class Setting:
         )
         if backend == RAFT:
             return setting
-        if backend == NOPAXOS:  # No former release knows it.
+        if backend == NOPAXOS:  # No older release knows it.
             return replace(setting, backend=backend, faults=tuple(sorted(faults - {UPGRADE})))
         # Takeovers take seconds. Without asynchronous failovers, the processes are told that none loses data.
         left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())

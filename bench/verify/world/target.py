@@ -1,4 +1,4 @@
-"""What faults can do to a cluster, and the entries of a plan."""
+"""A cluster as faults act on it, and the entries of a plan."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ class Target(Protocol):
         """Sets the node's clock forward."""
 
     def set_frozen(self, node: NodeId, frozen: bool) -> None:
-        """Freezes the node's process, as SIGSTOP or a sleeping computer does, or resumes it. Its clock runs
+        """Freezes the node's process, as SIGSTOP or a sleeping host does, or resumes it. Its clock runs
         on."""
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:

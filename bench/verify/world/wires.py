@@ -196,8 +196,12 @@ class Listener:
                     wire.client.number % PLAIN_CLIENTS == 0 or not self.node.levels.know(LEVEL_OF_CHANGES)
                 )
                 welcome = Welcome(
-                    VERSION, shard_map.cluster_id, self.node.node, self.node.boot_id, shard_map.version,
-                    None if is_plain else CAPABILITIES,
+                    VERSION,
+                    shard_map.cluster_id,
+                    self.node.node,
+                    boot_id=self.node.boot_id,
+                    map_version=shard_map.version,
+                    capabilities=None if is_plain else CAPABILITIES,
                 )
                 wire.to_client(wire.protocol.sending(encode_welcome(welcome)))
                 engine.client_opened(number, audit.Caller("simulated"))

@@ -118,7 +118,7 @@ def _of(held: Number) -> int:
 
 
 def _condition(call: Call) -> Callable[[Number], bool] | None:
-    """What a call that changed nothing tells of its key's number; None for a change."""
+    """The key's number as a call that changed nothing saw it; None for a change."""
     match call.op:
         case "get":
             returned = number(call, call.result)

@@ -54,7 +54,7 @@ class _Chosen(NamedTuple):
     """In place of transactions: what is chosen of them."""
 
     def all(self) -> Iterable[Any]:
-        """Those of transactions among the steps, too, in their order."""
+        """Includes the steps of nested transactions, in their order."""
         for step in self.steps:
             if isinstance(step, _Chosen):
                 yield from step.all()
@@ -151,10 +151,12 @@ class Space:
     def _made(self, step: EtcdPut, old: EtcdEntry | None) -> EtcdEntry:
         now = self.revision + 1
         if old is None:
-            return EtcdEntry(step.key, step.value, now, now, 1, step.lease)
+            return EtcdEntry(step.key, step.value, now, create_revision=now, version=1, lease=step.lease)
         value = old.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
         lease = old.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
-        return EtcdEntry(step.key, value, now, old.create_revision, old.version + 1, lease)
+        return EtcdEntry(
+            step.key, value, now, create_revision=old.create_revision, version=old.version + 1, lease=lease
+        )
 
 
 def _within(entries: Entries, key: bytes, range_end: bytes) -> list[EtcdEntry]:
@@ -169,7 +171,10 @@ def _holds(entries: Entries, check: EtcdCheck) -> bool:
     found = _within(entries, check.key, check.range_end)
     if not found and check.target == EtcdTarget.VALUE:
         return False
-    return all(_relates(check, one) for one in found or [EtcdEntry(b"", b"", 0, 0, 0, 0)])
+    return all(
+        _relates(check, one)
+        for one in found or [EtcdEntry(b"", b"", 0, create_revision=0, version=0, lease=0)]
+    )
 
 
 def _relates(check: EtcdCheck, found: EtcdEntry) -> bool:

@@ -53,8 +53,8 @@ class GroupModel(Model):
 def _as_lock(call: Call) -> Call:
     """The call as one on a lock."""
     found = Call(
-        call.process, call.start_us, call.kind, call.name, _AS_LOCK.get(call.op, call.op),
-        [] if call.op in _AS_LOCK else call.args, call.read, call.extra, call.line,
+        call.process, call.start_us, call.kind, call.name, op=_AS_LOCK.get(call.op, call.op),
+        args=[] if call.op in _AS_LOCK else call.args, read=call.read, extra=call.extra, line=call.line,
     )
     found.end_line, found.end_us, found.outcome = call.end_line, call.end_us, call.outcome
     found.result, found.error, found.position = call.result, call.error, call.position

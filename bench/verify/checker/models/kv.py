@@ -30,7 +30,7 @@ from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Put, Remove
 from quorate.primitives.wire.codec import encode_key
 
 NUMBERS: Final = ("revision", "created", "changes")
-"""What a check may compare with a number."""
+"""Fields that a check may compare with a number."""
 READS_MAX: Final = 100
 """Entries that a transaction reads from a range, unless it says otherwise."""
 _BEYOND: Final = b"\xff"
@@ -305,7 +305,7 @@ def _run(entries: Entries, steps: Sequence[Step], position: int | None) -> tuple
         if name == "put":
             old = _find(entries, first)
             created, changes = (position, 1) if old is None else (old.created, old.changes + 1)
-            new = Entry(first, key, value, position, created, changes)
+            new = Entry(first, key, value, revision=position, created=created, changes=changes)
             entries = tuple(sorted([*(entry for entry in entries if entry.place != first), new], key=_first))
             results.append(None)
             continue

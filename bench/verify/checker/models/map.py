@@ -84,7 +84,7 @@ class WholeMapModel(Model):
 
 
 def _learned(call: Call) -> int | None:
-    """The revision of the former entry, if the call reveals it."""
+    """The revision of the previous entry, if the call reveals it."""
     match call.op:
         case "get":
             return call.position

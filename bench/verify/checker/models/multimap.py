@@ -120,7 +120,7 @@ def _seen(call: Call) -> list[str]:
 
 
 def _condition(call: Call) -> Callable[[Values], bool] | None:
-    """What a call that changed nothing tells of its key's values; None for a change."""
+    """The key's values as a call that changed nothing saw them; None for a change."""
     match call.op:
         case "get":
             returned = frozen_list(call, call.result)

@@ -1,4 +1,4 @@
-"""The model of primitives that lie together, which transactions change at once.
+"""The model of primitives that are co-located, which transactions change at once.
 
 A step is ``[kind, name, operation, argument, …]``. The model of its kind judges it, without revisions: those
 are judged here, because all steps of a transaction share one. A state is (parts, last known revision). A part
@@ -191,7 +191,9 @@ def _outcome(call: Call, count: int) -> Outcome:
 
 def _inner(call: Call, step: list[Any], outcome: str, result: Any = None) -> Call:
     """A step as a call of its own."""
-    inner = Call(call.process, call.start_us, step[0], step[1], step[2], step[3:], line=call.line)
+    inner = Call(
+        call.process, call.start_us, step[0], name=step[1], op=step[2], args=step[3:], line=call.line
+    )
     inner.outcome, inner.result, inner.end_line = outcome, result, call.end_line
     return inner
 

@@ -20,7 +20,7 @@ class TaskModel(Model):
     """A task, which is given under growing tokens until the holder of the last one completes it. A state is
     (status, last token).
 
-    A worker may lose its task at any time, with its lease or by a time limit. So the next one may get an
+    A worker may lose its task at any time, with its lease or by a timeout. So the next one may get an
     assigned task, and any call of a worker may return false. A task whose submission is of unknown outcome
     begins with its first worker.
     """
@@ -65,7 +65,7 @@ def _task(call: Call) -> Any:
 
 
 class WholeQueueModel(StagedModel):
-    """All tasks of a queue at which no worker waits. Delays and time limits outlast the history."""
+    """All tasks of a queue at which no worker waits. Delays and timeouts outlast the history."""
 
     EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
     HOLDS = ("try_take", "fail", "complete_many")

@@ -22,7 +22,7 @@ from quorate.bench.verify.world.database.node import ActiveNode
 from quorate.bench.verify.world.database.process import Shared, SimProcess
 from quorate.bench.verify.world.database.server import Server, contains
 from quorate.bench.verify.world.failpoints import Died, Failpoints
-from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.target import Details
 from quorate.bench.verify.world.wires import Listener
 from quorate.primitives.errors import InvariantViolation
@@ -43,7 +43,7 @@ BALLASTS: Final = (0, 20_000, 20_000, 40_000, 40_000)
 _SIZES: Final = StoreSettings(write_buffer_bytes=4 << 20)
 
 
-class DatabaseCluster(Computers[bytes, Any]):
+class DatabaseCluster(Hosts[bytes, Any]):
     """Processes with their clocks and caches, and the database. The simulated disks and the network between
     nodes stay unused."""
 
@@ -67,9 +67,19 @@ class DatabaseCluster(Computers[bytes, Any]):
         self._directories: Final = _Directories()
         self._checks: Final = JournalChecks(self.server, self.settings.turn_bytes, self.events)
         self._shared: Final = Shared(
-            heap, trace, self.server, self.conditions, self._checks,
-            CacheChecks(self.server, self._directories, self.events), draw_settings(seed, machines or {}),
-            groups, ballast_bytes, self._entered, self._node_started, self._node_stopped, self.crash,
+            heap,
+            trace,
+            self.server,
+            self.conditions,
+            journal_checks=self._checks,
+            cache_checks=CacheChecks(self.server, self._directories, self.events),
+            engine=draw_settings(seed, machines or {}),
+            groups=groups,
+            ballast_bytes=ballast_bytes,
+            entered=self._entered,
+            node_started=self._node_started,
+            node_stopped=self._node_stopped,
+            ended=self.crash,
         )
         self._terminated: Final[dict[NodeId, bool]] = {}
         """The processes that have got TERM, and whether each is to start again."""
@@ -79,7 +89,7 @@ class DatabaseCluster(Computers[bytes, Any]):
     # --- Processes ----------------------------------------------------------------------------------
 
     def restart(self, node: NodeId, *, is_new: bool | None = None) -> None:
-        """``is_new``: whether its ``--data`` is empty, or names a record that the former start has seen. By
+        """``is_new``: whether its ``--data`` is empty, or names a record that the previous start has seen. By
         default the seed decides."""
         self.boots += 1
         random = self.seed.stream(f"process/{node}/{self.boots}")
@@ -87,7 +97,9 @@ class DatabaseCluster(Computers[bytes, Any]):
         directory = self._directories.open(f"n{node}", is_new=is_new)
         settings = replace(self.settings, name=f"n{node}", address=_address(node))
         self.trace(f"n{node}", f"starts as boot {self.boots}")
-        self.processes[node] = SimProcess(node, self._shared, settings, self.clocks[node], random, directory)
+        self.processes[node] = SimProcess(
+            node, self._shared, settings, clock=self.clocks[node], random=random, directory=directory
+        )
         self.processes[node].start()
 
     def crash(self, node: NodeId) -> None:

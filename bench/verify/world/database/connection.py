@@ -36,7 +36,7 @@ class Quality:
 
 @dataclass(slots=True)
 class Conditions:
-    """What faults have done to the way to the database. Faults of one kind may overlap, so most are counted.
+    """The present faults of the link to the database. Faults of one kind may overlap, so most are counted.
     """
 
     quality: Quality = Quality()
@@ -53,7 +53,7 @@ class Owner(Protocol):
 
     @property
     def number(self) -> NodeId:
-        """Its computer."""
+        """Its host."""
 
     def run(self, action: Action) -> None:
         """Runs an action in the process."""
@@ -75,7 +75,7 @@ class SimJournal:
         self, heap: Heap, random: Random, server: Server, conditions: Conditions, owner: Owner,
         patience_ms: int, entered: Callable[[Record], Commit],
     ) -> None:
-        """``patience_ms``: the time limit of a statement. ``entered`` is called for each new row."""
+        """``patience_ms``: the timeout of a statement. ``entered`` is called for each new row."""
         self._heap: Final = heap
         self._random: Final = random
         self._server: Final = server
@@ -160,7 +160,7 @@ class SimJournal:
             self._deliver(partial(answer.resume, result, error))
 
     def _lose(self, answer: Future) -> None:
-        """Breaks the connection. Most often the process learns that before its time limit."""
+        """Breaks the connection. Most often the process learns that before its timeout."""
         if self._random.randrange(8):
             self._deliver(lambda: answer.resume(error=JournalError("the connection was reset")))
 

@@ -40,7 +40,7 @@ class Image:
 
 
 class Commit(NamedTuple):
-    """What was true when a record entered the journal."""
+    """The state when a record entered the journal."""
 
     record: Record
     batches: int

@@ -38,7 +38,7 @@ BALLAST_AT: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class Shared:
-    """What all processes of a run share."""
+    """The parts that all processes of a run share."""
 
     heap: Heap
     trace: Trace
@@ -77,16 +77,23 @@ class SimProcess:
         self._random: Final = random
         self._directory: Final = directory
         self._journal: Final = SimJournal(
-            shared.heap, random, shared.server, shared.conditions, self, settings.takeover_ms,
-            partial(shared.entered, number),
+            shared.heap,
+            random,
+            shared.server,
+            shared.conditions,
+            owner=self,
+            patience_ms=settings.takeover_ms,
+            entered=partial(shared.entered, number),
         )
-        self.roles: Final = Roles(self._journal, self, settings, clock, random, directory.seen)
+        self.roles: Final = Roles(
+            self._journal, self, settings, clock=clock, random=random, seen=directory.seen
+        )
         self._life: Final = self.roles.run()
         self._task: Final[Task[None]] = Task(self._life, self._ended)
         self._frozen = False
         self._backlog: list[Action] = []
         self._pause = Future()
-        """What the roles have last waited for, other than the database."""
+        """The last thing that the roles waited for, other than the database."""
         self._tenure: object | None = None
         """Stands for the node from the request to start it until it has stopped."""
         self._store: ShippingStore | None = None

@@ -43,7 +43,7 @@ class Server:
         self.replicated = 0
         """The newest record that a synchronous replica has."""
         self.former: Final[list[list[Row]]] = []
-        """The rows of former primaries that had more than their successors."""
+        """The rows of earlier primaries that had more than their successors."""
         self._reports: dict[bytes, _Stored] = {}
 
     @property
@@ -99,8 +99,14 @@ class Server:
             self._reports.pop(gone, None)
         size = newest.total - (rows[newest.first - 2].total if newest.first > 1 else 0)
         return Look(
-            newest.record._replace(body=b"", turns=False), now_ms - newest.written_ms, self.timeline, False,
-            size, [one.report._replace(silent_ms=now_ms - one.written_ms) for one in self._reports.values()],
+            newest.record._replace(body=b"", turns=False),
+            now_ms - newest.written_ms,
+            self.timeline,
+            is_copy=False,
+            size=size,
+            reports=[
+                one.report._replace(silent_ms=now_ms - one.written_ms) for one in self._reports.values()
+            ],
         )
 
     # --- Failovers ----------------------------------------------------------------------------------
