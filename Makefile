@@ -12,7 +12,7 @@
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
 #   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
-#   make generated                    regenerate the files that have "generated" in their names
+#   make generated                    regenerate the files that have "generated" in their paths
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
@@ -117,15 +117,8 @@ lint: install-dev
 	$(BIN)/mypy
 	$(BIN)/mypy $(wildcard examples/*.py)
 
-# In this order: each reads what the one before wrote.
 generated: install-dev
-	$(BIN)/python -m quorate.router.client.openers_writer
-	$(BIN)/python -m quorate.router.blocking.generator
-	$(BIN)/python -m quorate.router.languages.generator
-	$(BIN)/python docs/tools/api.py
-	$(BIN)/python docs/tools/operations.py
-	$(BIN)/python docs/tools/commands.py
-	$(BIN)/python docs/tools/types_page.py
+	$(BIN)/python -m quorate.ops.generators
 	$(BIN)/python -m tests.docs.protocol_vectors
 
 install: $(VENV)/.installed

@@ -1,7 +1,4 @@
-"""The blocking classes. Written by ``generator.py`` from the async ones: do not edit, but run
-
-    make generated
-"""
+"""The blocking classes. Do not edit: ``make generated`` writes them from the async ones."""
 # mypy: disable-error-code="no-any-return"
 
 from __future__ import annotations

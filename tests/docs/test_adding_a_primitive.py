@@ -37,7 +37,6 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
             (folder / where).write_text(text)
         elif kind == "insert":
             insert(folder, where, text)
-    assert "\n$ make generated\n" in PAGE
     rule = (ROOT / "Makefile").read_text().partition("\ngenerated:")[2].partition("\n\n")[0]
     for command in re.findall(r"^\t\$\(BIN\)/python (.*)$", rule, re.MULTILINE):
         run(folder, *command.split())

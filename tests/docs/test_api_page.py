@@ -1,13 +1,11 @@
-"""The API page is up to date, and covers every public name. The styles that it compares work."""
+"""The API page covers every public name. The styles that it compares work."""
 
 from __future__ import annotations
 
 import re
 import subprocess
 import sys
-from importlib.util import module_from_spec, spec_from_file_location
 from itertools import takewhile
-from typing import Any
 
 import pytest
 
@@ -19,32 +17,11 @@ from tests.helpers.waiting import GUARD_S
 PAGE = (ROOT / "docs" / "reference" / "api.generated.md").read_text(encoding="utf-8")
 
 
-@pytest.fixture(scope="module")
-def api() -> Any:
-    """The program that writes the page."""
-    spec = spec_from_file_location("api", ROOT / "docs" / "tools" / "api.py")
-    assert spec is not None and spec.loader is not None
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-@pytest.mark.interpreted
-def test_the_api_page_is_up_to_date(api: Any) -> None:
-    is_current = api.Page().text() == PAGE
-    assert is_current, "docstrings have changed: run make generated"
-
-
 def test_the_api_page_describes_every_public_name() -> None:
     described = {line[4:] for line in PAGE.splitlines() if line.startswith("### ")}
     described |= set(re.findall(r"^\| `(\w+)` \|", PAGE, re.MULTILINE))
     assert described >= {*quorate.__all__, *(f"testing.{name}" for name in quorate.testing.__all__)}
     assert described >= {"blocking.connect", "blocking.Client"}
-
-
-def test_every_link_on_the_api_page_has_its_heading(api: Any) -> None:
-    anchors = {api.slug(title) for title in re.findall(r"^#+ (.+)$", PAGE, re.MULTILINE)}
-    assert {link.removesuffix("-1") for link in re.findall(r"\(#([\w-]+)\)", PAGE)} <= anchors
 
 
 def columns() -> dict[str, list[str]]:

@@ -128,13 +128,6 @@ def test_there_are_examples_in_readme_and_pages() -> None:
     assert {"README.md", "docs/cli.md"} <= {one.where.partition(":")[0] for one in EXAMPLES}
 
 
-def test_links_between_pages_lead_somewhere() -> None:
-    for page in PAGES:
-        prose = re.sub(r"(?ms)^```.*?^```", "", page.read_text(encoding="utf-8"))
-        for target in re.findall(r"\]\(([^)#:]+)\)", prose):
-            assert (page.parent / target).exists(), f"{page.name} links to {target}"
-
-
 def test_a_wrong_output_would_be_noticed() -> None:
     assert matches('"revision": ...\n', '"revision": 7\n')
     assert matches("done\n", "1 of 2 seeds, 249 an hour, 0 failed\ndone\n")

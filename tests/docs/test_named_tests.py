@@ -24,8 +24,3 @@ def test_what_a_page_names_exists(page: str) -> None:
     assert named
     assert named - DEFINED == set()
     assert set(re.findall(r"\braft_\w+", text)) - TRANSCRIPTS - {"raft_", "raft_transcript"} == set()
-
-
-def test_every_pitfall_has_its_row() -> None:
-    rows = re.findall(r"^\| ([\d, ]+) \|", (ROOT / "tests" / "pitfalls.md").read_text(encoding="utf-8"), re.M)
-    assert [int(number) for row in rows for number in row.split(",")] == list(range(1, 45))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import runpy
 from pathlib import Path
 from typing import Any
 
@@ -78,11 +77,6 @@ def test_every_kind_of_frame_and_every_code_is_on_the_page() -> None:
 
 def _section(heading: str) -> str:
     return re.split(r"\n##+ ", PAGE.split(f"\n{heading}\n")[1])[0]
-
-
-def test_the_page_of_every_types_operations_is_up_to_date() -> None:
-    tool = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "tools" / "operations.py"))
-    assert tool["PAGE"].read_text(encoding="utf-8") == tool["text"](), "run make generated"
 
 
 def test_every_query_of_a_type_says_what_it_answers() -> None:

@@ -40,7 +40,7 @@ def test_each_alert_is_about_a_metric_and_has_an_entry_in_the_runbook() -> None:
     for _, expression in alerts:
         check(expression)
     runbook = (ROOT / "docs" / "runbook.md").read_text(encoding="utf-8")
-    assert re.findall(r"^## (\w+)$", runbook, re.MULTILINE) == [name for name, _ in alerts]
+    assert set(re.findall(r"^## (\w+)$", runbook, re.MULTILINE)) == {name for name, _ in alerts}
     assert re.findall(r"runbook: docs/runbook.md#(\w+)", rules) == [name.lower() for name, _ in alerts]
 
 

@@ -1,4 +1,4 @@
-"""The specification follows from the handles, never breaks a client, and is enough to write one."""
+"""The specification never breaks a client, and is enough to write one."""
 
 from __future__ import annotations
 
@@ -11,10 +11,9 @@ import pytest
 from google.protobuf import descriptor_pb2
 
 import quorate.blocking
+from quorate.ops.generators.model import Unsupported
+from quorate.ops.generators.specification import number
 from quorate.primitives.registry import TYPES
-from quorate.router.blocking.generator import Unsupported
-from quorate.router.languages.generator.__main__ import files
-from quorate.router.languages.generator.specification import number
 from quorate.router.languages.schema import Field, load
 from quorate.shards.frontends.api.messages import describe
 from tests.etcd.installing import INSTALLED
@@ -40,12 +39,6 @@ def node_modules():
         pytest.skip("needs Node.js with npm")
     run("npm", "install", "--no-audit", "--prefer-offline", "--prefix", INSTALLED / "node", *PACKAGES)
     return INSTALLED / "node" / "node_modules"
-
-
-@pytest.mark.interpreted
-def test_the_specification_and_the_typed_methods_are_up_to_date():
-    stale = [path for path, text in files().items() if not path.exists() or path.read_text("utf-8") != text]
-    assert not stale, "the handles have changed: run make generated"
 
 
 def test_each_type_has_a_service():

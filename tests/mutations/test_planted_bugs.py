@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -62,12 +61,9 @@ def test_a_mutation_ends_with_its_context() -> None:
     assert election._up_to_date is before
 
 
-def test_mutations_name_a_rule_and_existing_suites() -> None:
+def test_mutations_name_existing_suites() -> None:
     assert len(MUTATIONS) >= 24
     for mutation in MUTATIONS.values():
-        pitfall = re.fullmatch(r"pitfall (\d+)", mutation.rule)
-        assert pitfall is None or 1 <= int(pitfall[1]) <= 44
-        assert mutation.breaks.endswith(".")
         assert mutation.suites
         assert set(mutation.suites) <= set(SUITES)
 

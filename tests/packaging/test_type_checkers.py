@@ -19,8 +19,8 @@ import pytest
 import quorate
 import quorate.blocking
 import quorate.testing
+from quorate.ops.generators.model import is_private
 from quorate.primitives.public import home
-from quorate.router.blocking.generator import is_private
 from tests.helpers.devprocess import ROOT
 
 USES = Path(__file__).with_name("uses")

@@ -28,6 +28,8 @@ BELOW: Final[dict[str, frozenset[str]]] = {
     "primitives": frozenset(),
 }
 """The packages that each one may import, besides itself."""
+GENERATORS: Final = "ops/generators/"
+"""They describe the public names, so they may import ``quorate``. No other source may import them."""
 
 ROOMS: Final = {
     "shards": ("logs.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
@@ -79,6 +81,8 @@ SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/
 LOOSE_FILES_MAX: Final = 25
 BUILT: Final = {"__pycache__", "target"}
 """Folders that Python and Maven fill."""
+JAVA: Final = ROOT / "router" / "languages" / "java"
+"""Java wants a file for each public class, and all classes of a package in one folder."""
 
 
 class Import(NamedTuple):
@@ -142,6 +146,10 @@ def wrong_arrows(tree: Mapping[str, str]) -> list[str]:
     for found in imports(tree):
         package = found.path.partition("/")[0]
         allowed = BELOW.get(package, frozenset({"quorate"})) | {package}
+        if found.path.startswith(GENERATORS):
+            allowed |= {"quorate"}
+        elif found.module.startswith("quorate.ops.generators"):
+            allowed = frozenset()
         installed = found.module.partition(".")[0] == "quorate"
         if found.top in BELOW and not (installed and found.top in allowed):
             wrong.append(f"{found.path}:{found.line}: {package} imports {found.module}")
@@ -300,6 +308,7 @@ def test_no_folder_has_too_many_loose_files() -> None:
         path.parent for folder in (*BELOW, "docs", "examples") if folder != "bench"
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and path.name != "__init__.py" and BUILT.isdisjoint(path.relative_to(ROOT).parts)
+        and "generated" not in path.name and not path.is_relative_to(JAVA)
     )
     assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
 
@@ -324,6 +333,7 @@ def test_files_import_one_another_in_no_circle(project: dict[str, str]) -> None:
         ("raftgroup/a.py", "def f():\n    from quorate.primitives.wire.ids import NodeId"),
         ("primitives/a.py", "if TYPE_CHECKING:\n    import quorate.router.slots"),
         ("ops/a.py", "from quorate import connect"),
+        ("ops/a.py", "from quorate.ops.generators import model"),
         ("shards/a.py", "from router.slots import slot_of_name"),
         ("examples/a.py", "from quorate.router.client.client import connect"),
     ],

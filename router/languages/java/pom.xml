@@ -56,18 +56,7 @@
             <goals><goal>add-source</goal></goals>
             <configuration>
               <sources>
-                <source>src/threads</source>
-                <source>src/values</source>
-                <source>src/generated/client</source>
-                <source>src/generated/errors-a-o</source>
-                <source>src/generated/errors-p-z</source>
-                <source>src/generated/events</source>
-                <source>src/generated/grants</source>
-                <source>src/generated/handles-a-l</source>
-                <source>src/generated/handles-m-z</source>
-                <source>src/generated/records-a-e</source>
-                <source>src/generated/records-f-l</source>
-                <source>src/generated/records-m-z</source>
+                <source>src/generated</source>
               </sources>
             </configuration>
           </execution>

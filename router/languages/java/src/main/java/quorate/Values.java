@@ -18,8 +18,8 @@ import java.util.Arrays;
 import java.util.stream.Collectors;
 
 /**
- * Keys and values as the CBOR that all languages share. Its parts are in src/values. They use only what
- * Jackson 2.13 has, since a framework may choose the version.
+ * Keys and values as the CBOR that all languages share. Its parts are Cbor, Forms, Losses, Reading, Shapes,
+ * Sorting, Strict and Untyped. They use only what Jackson 2.13 has, since a framework may choose the version.
  */
 final class Values {
     static final int DEPTH_MAX = 16;

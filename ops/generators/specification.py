@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from quorate.router.blocking.generator import Unsupported
+from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import FILE, PACKAGE, SCALARS, Message, Schema, Service, camel, streams
 
 PROTO: Final = FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
@@ -59,7 +59,7 @@ def _promises(schema: Schema) -> Iterator[str]:
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """The text of each file."""
+    """Returns the text of each file."""
     parts = [HEAD, _errors(schema), *map(_service, schema.services), *map(_message, schema.messages.values())]
     bare = json.loads(
         msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k not in _DOCS}
@@ -74,6 +74,29 @@ def commented(text: str, prefix: str, width: int = 110) -> str:
         for part in text.split("\n\n") if part.strip()
     )
     return f"{prefix.rstrip()}\n".join(f"{part}\n" for part in paragraphs)
+
+
+class Dependencies:
+    """Finds the types that a service or message is made of. Go and Java derive type variables from them."""
+
+    def __init__(self, schema: Schema) -> None:
+        messages = schema.messages
+        self._parts: Final = {name: {field.type for field in one.fields} for name, one in messages.items()}
+        for service in schema.services:
+            parts = self._parts.setdefault(service.name, set())  # A grant is both a message and a service.
+            for method in service.methods:
+                arguments = messages[method.request].fields[1:]  # The first field is the target.
+                parts.update(field.type for field in arguments + messages[method.response].fields)
+        self.sent: Final = self.of(*(name for name, one in messages.items() if one.role == "request"))
+        self.received: Final = self.of(*(name for name, one in messages.items() if one.role == "response"))
+
+    def of(self, *names: str) -> set[str]:
+        """Returns these types, and all that they use directly or indirectly."""
+        found, added = set(names), set(names)
+        while added:
+            added = {part for name in added for part in self._parts.get(name, ())} - found
+            found |= added
+        return found
 
 
 def _errors(schema: Schema) -> str:

@@ -1,20 +1,22 @@
-"""The generated pages about the types and their commands are up to date."""
+"""The files that ``make generated`` writes are up to date."""
 
 from __future__ import annotations
 
-from runpy import run_path
-
 import pytest
 
+from quorate.ops.generators import java
+from quorate.ops.generators.__main__ import GENERATORS, files
 from tests.helpers.devprocess import ROOT
 
 
 @pytest.mark.interpreted
-@pytest.mark.parametrize("tool", ["commands.py", "types_page.py"])
-def test_the_page_is_up_to_date(tool: str) -> None:
-    writer = run_path(str(ROOT / "docs" / "tools" / tool))
-    is_current = writer["text"]() == writer["PAGE"].read_text(encoding="utf-8")
-    assert is_current, "types, commands or their docstrings have changed: run make generated"
+@pytest.mark.parametrize("generator", GENERATORS)
+def test_a_generators_files_are_up_to_date(generator: str) -> None:
+    wanted = files(generator)
+    stale = [path for path, text in wanted.items() if not path.exists() or path.read_text("utf-8") != text]
+    if generator == "grpc_schema":
+        stale += set(java.FOLDER.iterdir()) - wanted.keys()
+    assert not stale, "run make generated"
 
 
 def test_every_example_of_the_commands_is_marked_to_run_once() -> None:

@@ -1,6 +1,7 @@
-"""Writes ``docs/reference/api.generated.md``, the reference of the Python API, from the docstrings:
+"""Writes ``docs/reference/api.generated.md``, the reference of the Python API, from the docstrings.
 
-    make generated
+Signatures come from the functions, not from the model, so that they show a default's value and not the name
+of an internal constant.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ import inspect
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, NamedTuple, get_args, get_origin, get_overloads
@@ -18,15 +18,13 @@ from typing import Any, Final, NamedTuple, get_args, get_origin, get_overloads
 import quorate
 import quorate.blocking
 import quorate.testing
-from quorate.primitives.public import home
+from quorate.ops.generators.model import REFERENCE, class_of, exported, is_ours, is_private, variables
 from quorate.primitives.registry import TYPES
-from quorate.router.blocking.generator import is_private, module_of
 
-PAGE: Final = Path(__file__).parents[1] / "reference" / "api.generated.md"
 WIDTH: Final = 100
 """Longer signatures take several lines."""
 HEAD: Final = """\
-<!-- Written by docs/tools/api.py from the docstrings: do not edit, but change them and run it again. -->
+<!-- `make generated` writes this page from the docstrings. Do not edit. -->
 # Python API
 
 `quorate` is for programs on asyncio or trio, `quorate.blocking` for plain threads, and `quorate.testing` for tests. The
@@ -75,6 +73,11 @@ _PARAMETERS: Final = re.compile(r", (?=\*|\w+[:=])")
 """The commas between parameters, and not those within their types."""
 
 
+def files() -> dict[Path, str]:
+    """Returns the text of the page."""
+    return {REFERENCE / "api.generated.md": Page().text()}
+
+
 class Bare(str):
     """A text that signatures show without quotes."""
 
@@ -84,43 +87,18 @@ class Bare(str):
 # --- Reading the sources ------------------------------------------------------------------------------
 
 
-def documented(body: Iterable[ast.stmt]) -> Iterator[tuple[ast.Assign | ast.AnnAssign, str]]:
-    """Assignments, each with the docstring below it."""
-    for one, below in pairwise(body):
-        if isinstance(one, ast.Assign | ast.AnnAssign) and isinstance(below, ast.Expr):
-            text = getattr(below.value, "value", None)
-            if isinstance(text, str):
-                yield one, text
+def fields(kind: type) -> Iterator[tuple[str, str]]:
+    """The declarations of a class's documented fields, and the names of its attributes, with their texts."""
+    for one in class_of(kind).fields:
+        if one.doc and not one.name.startswith("_"):
+            yield ast.unparse(one.node).replace("'", '"'), one.doc
+    yield from ((one.name, one.doc) for one in class_of(kind).attributes)
 
 
-def target(assignment: ast.Assign | ast.AnnAssign) -> str:
-    """The name that is assigned to."""
-    return ast.unparse(assignment.target if isinstance(assignment, ast.AnnAssign) else assignment.targets[0])
-
-
-@cache
-def fields(kind: type) -> tuple[tuple[str, str], ...]:
-    """Fields of a class, as they are declared, and attributes that ``__init__`` sets, with their texts."""
-    return tuple(_fields(kind))
-
-
-def _fields(kind: type) -> Iterator[tuple[str, str]]:
-    body = module_of(kind).node(kind)
-    for assignment, text in documented(body.body):
-        if not target(assignment).startswith("_"):
-            yield ast.unparse(assignment).replace("'", '"'), text
-    for function in body.body:
-        if isinstance(function, ast.FunctionDef) and function.name == "__init__":
-            for assignment, text in documented(function.body):
-                name = target(assignment).removeprefix("self.")
-                if not name.startswith("_"):
-                    yield name, text
-
-
-def constant(name: str) -> str:
-    """The text below a constant of ``quorate``."""
-    assignments = documented(module_of(type(getattr(quorate, name))).tree.body)
-    return next(text for assignment, text in assignments if target(assignment) == name)
+def constant(name: str, value: object) -> str:
+    """The text below a constant, which is defined beside its class."""
+    kind: type = type(value)
+    return next(one.doc for one in variables(class_of(kind).module.body) if one.name == name)
 
 
 def default(value: object) -> object:
@@ -160,7 +138,7 @@ def call(name: str, function: Callable[..., Any]) -> str:
 
 
 class Member(NamedTuple):
-    """What users see of a class."""
+    """A field, attribute, property or method of a class."""
 
     name: str
     origin: Any
@@ -172,7 +150,7 @@ class Member(NamedTuple):
 
 @cache
 def members(kind: type) -> tuple[Member, ...]:
-    """Fields, attributes, properties and methods."""
+    """The members that users see."""
     return tuple(
         found for found in everything(kind)
         if found.text and not found.name.startswith("_") and not is_private(found.text)
@@ -187,7 +165,7 @@ def everything(kind: type) -> Iterator[Member]:
         for parameter, argument in zip(getattr(origin, "__parameters__", ()), get_args(base), strict=False)
     }
     for base in kind.__mro__:
-        if home(base).startswith("quorate."):
+        if is_ours(base):
             for declaration, text in fields(base):
                 name = declaration.partition(":")[0].partition(" ")[0]
                 yield Member(name, (base, name), declaration, text, is_method=False)
@@ -266,16 +244,16 @@ class Page:
         if inspect.isfunction(thing):
             self._write(code(call(name.rpartition(".")[2], thing)), markdown(thing.__doc__ or ""))
         elif not inspect.isclass(thing):
-            self._write(markdown(constant(name)))
+            self._write(markdown(constant(name, thing)))
         else:
             self._write(markdown(thing.__doc__ or ""))
-            self._members(name, thing, known_members(thing) if is_twin else set())
+            self._members(name, thing, shared_members(thing) if is_twin else set())
 
-    def _members(self, name: str, kind: type, known: set[str]) -> None:
+    def _members(self, name: str, kind: type, shared: set[str]) -> None:
         inherited: dict[str, list[str]] = {}
         values, methods = [], []
         for member in members(kind):
-            if member.name in known:
+            if member.name in shared:
                 continue
             if member.origin in self._seen:
                 inherited.setdefault(self._seen[member.origin], []).append(f"`{member.name}`")
@@ -321,13 +299,14 @@ def is_error(thing: Any) -> bool:
     return inspect.isclass(thing) and issubclass(thing, BaseException)
 
 
+@cache
 def async_classes() -> dict[str, type]:
     """The classes of ``quorate`` and their bases, by name."""
-    exported = [getattr(quorate, name) for name in quorate.__all__]
-    return {base.__name__: base for kind in exported if inspect.isclass(kind) for base in kind.__mro__}
+    classes = filter(inspect.isclass, exported().values())
+    return {base.__name__: base for kind in classes for base in kind.__mro__}
 
 
-def known_members(kind: type) -> set[str]:
+def shared_members(kind: type) -> set[str]:
     """The members of a blocking class that its async twin or another blocking class has, too."""
     # All iterators for threads are `Items`, but only some of the async ones.
     twin = object if kind is quorate.blocking.Items else async_classes().get(kind.__name__, object)
@@ -342,7 +321,7 @@ def blocking_names() -> list[str]:
     classes = [name for name, thing in things.items() if inspect.isclass(thing)]
     return functions + [
         name for name in classes
-        if {member.name for member in members(things[name])} - known_members(things[name])
+        if {member.name for member in members(things[name])} - shared_members(things[name])
     ]
 
 
@@ -365,7 +344,3 @@ def markdown(docstring: str) -> str:
 def row(docstring: str | None) -> str:
     """A docstring for a cell of a table."""
     return " ".join(markdown(docstring or "").split())
-
-
-if __name__ == "__main__":
-    PAGE.write_text(Page().text(), encoding="utf-8")

@@ -1,5 +1,4 @@
-"""What the handles' signatures do not say: the exceptions to the general rules, and the session's messages.
-"""
+"""The parts of the gRPC API that no signature gives: exceptions to the rules, and the session's messages."""
 
 from __future__ import annotations
 

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from quorate.router.languages.generator import rules
-from quorate.router.languages.generator.specification import commented
+from quorate.ops.generators import grpc_rules as rules
+from quorate.ops.generators.specification import Dependencies, commented
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
 
 FOLDER: Final = FILE.parent / "go"
@@ -23,7 +23,7 @@ _OF_LEASE: Final = ("held", "until")
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """The text of each file."""
+    """Returns the text of each file."""
     writer = _Writer(schema)
     return {
         FOLDER / f"{name}_generated.go": "\n".join([_HEAD, f"import {imports}\n", *parts])
@@ -68,6 +68,7 @@ class _Writer:
         self._schema: Final = schema
         self._messages: Final = schema.messages
         self._services: Final = {one.name: one for one in schema.services if one.target}
+        self._dependencies: Final = Dependencies(schema)
         self._options: Final[dict[str, list[Field]]] = {}
         for message in schema.messages.values():
             if message.role in ("request", "target"):
@@ -105,19 +106,8 @@ class _Writer:
 
     # --- Types ----------------------------------------------------------------------------------------
 
-    def _reached(self, name: str, seen: set[str]) -> set[str]:
-        """Adds the types that a message or service is made of."""
-        if name not in seen:
-            seen.add(name)
-            parts = [one.type for one in self._messages[name].fields] if name in self._messages else []
-            for method in self._services[name].methods if name in self._services else ():
-                parts += [method.response, *(one.type for one in self._messages[method.request].fields[1:])]
-            for part in parts:
-                self._reached(part, seen)
-        return seen
-
     def _variables(self, name: str, *, declared: bool = False) -> str:
-        reached = self._reached(name, set())
+        reached = self._dependencies.of(name)
         found = [text for kind, text in (("key", "K comparable"), ("value", "V any")) if kind in reached]
         return f"[{', '.join(text if declared else text[0] for text in found)}]" if found else ""
 
@@ -151,11 +141,6 @@ class _Writer:
 
     def messages(self) -> Iterator[str]:
         """Each record's type, and the functions that read and write it."""
-        sent: set[str] = set()
-        received: set[str] = set()
-        for name, message in self._messages.items():
-            if message.role in ("request", "response"):
-                self._reached(name, sent if message.role == "request" else received)
         for name, message in self._messages.items():
             if message.role == "session" or name in ("HeldTarget", "ClientServiceTransactRequest"):
                 stem = _local(re.sub(r"^\w+Service", "", name))
@@ -163,9 +148,9 @@ class _Writer:
             elif message.role not in ("request", "response", "target"):
                 if message.role != "pair":
                     yield from self._struct(message)
-                if name in received:
+                if name in self._dependencies.received:
                     yield self._reader(message)
-                if name in sent:
+                if name in self._dependencies.sent:
                     head = f"func put{name}{self._variables(name, declared=True)}"
                     yield _block(f"{head}(w *writer, n int, it {self._named(name)})", [
                         "start := len(w.data)",

@@ -1,4 +1,4 @@
-"""Derives the schema from the sources of the handles. Compiled classes have lost their annotations."""
+"""Derives the schema of the gRPC API from the handles."""
 
 from __future__ import annotations
 
@@ -6,25 +6,23 @@ import ast
 import re
 from collections.abc import Iterator
 from copy import deepcopy
-from functools import cache
-from importlib import import_module
-from itertools import pairwise
+from pathlib import Path
 from typing import Any, Final
 
+from quorate.ops.generators import go, java, model, specification
+from quorate.ops.generators import grpc_rules as rules
+from quorate.ops.generators.model import Unsupported, class_of, is_private, lineage
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.public import home
 from quorate.primitives.registry import TYPES, handle
-from quorate.router.blocking.generator import Unsupported, attributes, is_private, module_of
 from quorate.router.client.catalog import Listing
 from quorate.router.client.client import Client
 from quorate.router.client.namespaces import Namespace
-from quorate.router.languages.generator import rules
-from quorate.router.languages.schema import Field, Kind, Label, Message, Method, Schema, Service, camel
+from quorate.router.languages.schema import Field, Kind, Label, Message, Method, Schema, Service, camel, load
 
-Function = ast.FunctionDef | ast.AsyncFunctionDef
 Variables = dict[str, str]
-"""What names stand for in one class, such as its type variable."""
+"""The types that names such as a type variable stand for in one class."""
 _ABOUT_PYTHON: Final = re.compile(
     r"async |await |\bblocks?\b(?!`)|entered|reentrant|closing|isinstance|`if |buffer_bytes|another default|"
     r"[Tt]asks may (use|share)|`work`|`campaign`|^Use it for `Causal|^In Python"
@@ -41,9 +39,15 @@ _WORDS: Final = (
 )
 
 
-def comment(docstring: str | None) -> str:
+def files() -> dict[Path, str]:
+    """Returns the text of each file that follows from the schema."""
+    schema = Reader().read()
+    specification.number(schema, load())
+    return specification.files(schema) | go.files(schema) | java.files(schema)
+
+
+def comment(text: str) -> str:
     """A docstring without what concerns only Python. Each paragraph is one line."""
-    text = docstring or ""
     for pattern, word in _WORDS:
         text = re.sub(pattern, word, text)
     parts = [re.split(r"(?<=\.) ", " ".join(part.split())) for part in re.split(r"\n\n|\n(?=- )", text)]
@@ -69,27 +73,18 @@ class _Untyped(ast.NodeTransformer):
         return super().visit(node)
 
 
-@cache
-def _node(kind: type) -> ast.ClassDef:
-    node: ast.ClassDef = _Untyped().visit(deepcopy(module_of(kind).node(kind)))
-    return node
+def _untyped(annotation: ast.expr) -> ast.expr:
+    changed: ast.expr = _Untyped().visit(deepcopy(annotation))
+    return changed
 
 
-def _bases(kind: type) -> list[type]:
-    return [base for base in kind.__mro__ if home(base).startswith("quorate.")]
-
-
-def _functions(kind: type) -> dict[str, Function]:
+def _methods(kind: type) -> dict[str, model.Method]:
     """The methods of a class, its own first. Of overloads, the last is the real one."""
-    found: dict[str, Function] = {}
-    for base in _bases(kind):
-        own = {one.name: one for one in _node(base).body if isinstance(one, Function)}
-        found |= {name: one for name, one in own.items() if name not in found and not _is_hidden(one)}
+    found: dict[str, model.Method] = {}
+    for base in lineage(kind):
+        own = {one.name: one for one in base.methods}
+        found |= {name: one for name, one in own.items() if name not in found and not is_private(one.doc)}
     return found
-
-
-def _is_hidden(function: Function) -> bool:
-    return is_private(ast.get_docstring(function))
 
 
 def _parsed(text: str) -> ast.expr:
@@ -100,9 +95,7 @@ class Reader:
     """Follows what the methods of the client and of each type take and return."""
 
     def __init__(self) -> None:
-        package = import_module("quorate")
-        self._classes: Final[dict[str, Any]] = {name: getattr(package, name) for name in package.__all__}
-        self._classes.update(Listing=Listing, Namespace=Namespace)
+        self._classes: Final = model.exported() | {"Listing": Listing, "Namespace": Namespace}
         self._messages: Final = {message.name: message for message in deepcopy(rules.MESSAGES)}
         self._services: Final = [rules.SESSIONS]
 
@@ -111,7 +104,8 @@ class Reader:
         self._service(Client, "ClientTarget")
         for found in TYPES:
             kind = handle(found.name)
-            options = self._arguments(found.handle, _functions(kind)["__init__"], {}, skip=4)
+            # Skips self, and the port, namespace and name that every handle takes.
+            options = self._arguments(found.handle, model.constructor(kind), {}, skip=4)
             self._opened(kind, "Client", found.name, [
                 Field("name", "str"), Field("namespace", "str", "optional", doc="Default: the session's."),
                 Field("together", "str", "optional", doc="A transaction can change all names of this key."),
@@ -122,7 +116,7 @@ class Reader:
             for name, kind in sorted(self._classes.items())
             if isinstance(kind, type) and QuorateError in kind.__mro__[1:] and ".primitives." in home(kind)
         }
-        docs = {name: comment(ast.get_docstring(_node(self._classes[name]))) for name in errors}
+        docs = {name: comment(class_of(self._classes[name]).doc) for name in errors}
         return Schema(self._services, self._messages, errors | rules.ERRORS, docs | rules.ERROR_DOCS)
 
     # --- Services -------------------------------------------------------------------------------------
@@ -137,17 +131,17 @@ class Reader:
 
     def _service(self, kind: type, target: str, name: str = "", parent: str = "", opener: str = "") -> None:
         name = name or kind.__name__
-        text = rules.DOCS.get(name) or comment(ast.get_docstring(_node(kind)))
-        service = Service(name, target, [], parent, opener, text)
+        text = rules.DOCS.get(name) or comment(class_of(kind).doc)
+        service = Service(name, target, methods=[], parent=parent, opener=opener, doc=text)
         self._services.append(service)
         variables = {"str | bytes": "bytes"} if name == "Etcd" else {}
-        for base in _node(kind).bases:
+        for base in map(_untyped, class_of(kind).bases):
             if isinstance(base, ast.Subscript):  # Acquirer[H]
                 variables["H"] = ast.unparse(base.slice)
-        for function in _functions(kind).values():
-            names = {function.name, *(f"{base.__name__}.{function.name}" for base in _bases(kind))}
+        for function in _methods(kind).values():
+            names = {function.name, *(f"{base.name}.{function.name}" for base in lineage(kind))}
             if (
-                function.name.startswith("_") or function.decorator_list or names & rules.LEFT_OUT.keys()
+                function.name.startswith("_") or function.decorators or names & rules.LEFT_OUT.keys()
                 or (kind is Client and function.name not in rules.OF_CLIENT)
             ):
                 continue
@@ -156,10 +150,10 @@ class Reader:
             except Unsupported as error:
                 raise Unsupported(f"{name}.{function.name}: {error}; see {rules.__name__}") from None
 
-    def _method(self, service: Service, function: Function, variables: Variables) -> None:
+    def _method(self, service: Service, function: model.Method, variables: Variables) -> None:
         place = f"{service.name}.{function.name}"
         arguments = self._arguments(place, function, variables)
-        returns, more = function.returns or _parsed("None"), []
+        returns, more = _untyped(function.returns), []
         kind: Kind = "plain"
         if isinstance(returns, ast.Subscript) and ast.unparse(returns.value).startswith("Async"):
             kind = "pulling" if function.name == "consume" else "listing"
@@ -167,53 +161,54 @@ class Reader:
         elif ast.unparse(returns) == "Watch":
             kind, returns = "watching", _parsed(f"{self._event(service.name)} | None")
             more = [Field("position", "position", "optional", doc="A new watch can continue from here.")]
-        elif isinstance(function, ast.FunctionDef):
+        elif not function.is_async:
             self._opened(self._class(ast.unparse(returns)), service.name, function.name, arguments)
             return
         results = [] if ast.unparse(returns) == "None" else [self._field(place, "result", returns, variables)]
-        if any(one.arg == "default" for one in function.args.args):
+        if any(one.name == "default" and one.kind == "positional" for one in function.parameters):
             results[0].label = "optional"
         holds = any(one.type in self._messages and self._messages[one.type].role == "held" for one in results)
         # The cluster withdraws a deferred command if its caller gives up.
-        if holds or place == "Client.transact" or re.search(r"deferred=(True|not )", ast.unparse(function)):
+        is_deferred = re.search(r"deferred=(True|not )", ast.unparse(function.node))
+        if holds or is_deferred or place == "Client.transact":
             kind = "taking"
         stem = f"{service.name}Service{camel(function.name)}"
         self._add(Message(f"{stem}Request", "request", [Field("target", service.target), *arguments]))
         self._add(Message(f"{stem}Response", "response", results + more))
         splits = function.name in rules.SPLITS and arguments[0].label in ("list", "dict")
         service.methods.append(Method(
-            function.name, kind, f"{stem}Request", f"{stem}Response", arguments[0].name if splits else "",
-            rules.DOCS.get(place) or comment(ast.get_docstring(function)),
+            function.name, kind, f"{stem}Request", f"{stem}Response",
+            splits=arguments[0].name if splits else "", doc=rules.DOCS.get(place) or comment(function.doc),
         ))
 
-    def _arguments(self, place: str, function: Function, variables: Variables, skip: int = 1) -> list[Field]:
-        given, fields = function.args, []
-        defaults = [None] * (len(given.args) - len(given.defaults)) + [*given.defaults]
-        pairs = [*zip(given.args, defaults, strict=True)][skip:]
-        pairs += [(given.vararg, None)] if given.vararg else []
-        for one, default in (*pairs, *zip(given.kwonlyargs, given.kw_defaults, strict=True)):
-            if {one.arg, f"{function.name}.{one.arg}"} & rules.DROPPED:
+    def _arguments(
+        self, place: str, function: model.Method, variables: Variables, skip: int = 1
+    ) -> list[Field]:
+        fields = []
+        for one in function.parameters[skip:]:
+            if one.kind == "**" or {one.name, f"{function.name}.{one.name}"} & rules.DROPPED:
                 continue
-            if one.arg in rules.RESERVED:
-                raise Unsupported(f"{one.arg} has a meaning in the API, Go or Java: rename this argument")
-            field = self._field(place, one.arg.rstrip("_"), one.annotation, variables)
+            if one.name in rules.RESERVED:
+                raise Unsupported(f"{one.name} has a meaning in the API, Go or Java: rename this argument")
+            field = self._field(place, one.name.rstrip("_"), one.annotation, variables)
             if field.type in self._messages and self._messages[field.type].role == "held":
                 field.type, field.doc = "held", f"The field `held` of each {field.type}."
             if field.type == "seconds" and field.label == "optional":
                 field.doc = "Infinite: never."
-            if one is given.vararg:
+            if one.kind == "*":
                 field.label = "list"
             elif field.label in ("one", "optional"):
-                field.label = "one" if default is None else "optional"
-            if default is not None and re.fullmatch(r"-?[1-9][\d.]*|True|'.+'", ast.unparse(default)):
-                field.doc = f"{field.doc} Default: {comment(ast.unparse(default))}.".lstrip()
+                field.label = "one" if one.default is None else "optional"
+            default = "" if one.default is None else ast.unparse(one.default)
+            if re.fullmatch(r"-?[1-9][\d.]*|True|'.+'", default):
+                field.doc = f"{field.doc} Default: {comment(default)}.".lstrip()
             fields.append(field)
         return fields
 
     # --- Types ----------------------------------------------------------------------------------------
 
     def _field(self, place: str, name: str, node: ast.expr | None, variables: Variables) -> Field:
-        text = rules.RETYPED.get(f"{place}.{name}") or (node and ast.unparse(node))
+        text = rules.RETYPED.get(f"{place}.{name}") or (node and ast.unparse(_untyped(node)))
         if not text:
             raise Unsupported(f"{name} has no annotation")
         return Field(name, *self._type(text, variables))
@@ -253,15 +248,13 @@ class Reader:
         return kind
 
     def _record(self, name: str, kind: type, variables: Variables) -> str:
-        node = _node(kind)
-        message = self._add(Message(name, "record", [], comment(ast.get_docstring(node))))
-        for one, below in pairwise([*node.body, None]):
-            if isinstance(one, ast.AnnAssign):
-                field = self._field(kind.__name__, ast.unparse(one.target), one.annotation, variables)
+        message = self._add(Message(name, "record", [], comment(class_of(kind).doc)))
+        for one in class_of(kind).fields:
+            if one.annotation is not None:
+                field = self._field(kind.__name__, one.name, one.annotation, variables)
                 if one.value is not None and ast.literal_eval(one.value):  # Absent is not the same as zero.
                     field.label = "optional"
-                text = ast.literal_eval(below.value) if isinstance(below, ast.Expr) else ""
-                field.doc = rules.DOCS.get(f"{name}.{field.name}") or comment(text)
+                field.doc = rules.DOCS.get(f"{name}.{field.name}") or comment(one.doc)
                 message.fields.append(field)
         return name
 
@@ -270,22 +263,18 @@ class Reader:
         fields = [
             Field("held", "int", doc=f"Names it in pings, and in calls of {name}Service."),
             Field("until", "int", doc=rules.UNTIL),
-            *(field for base in reversed(_bases(kind)) for field in self._attributes(base)),
+            *self._attributes(kind),
         ]
-        self._add(Message(name, "held", fields, comment(ast.get_docstring(_node(kind)))))
+        self._add(Message(name, "held", fields, comment(class_of(kind).doc)))
         self._service(kind, "HeldTarget")
         return name
 
     def _attributes(self, kind: type) -> Iterator[Field]:
-        """Those that ``__init__`` sets, as ``Final[type]`` or from its argument of the same name."""
-        for one, text in attributes(_node(kind)):
-            assert isinstance(one, ast.AnnAssign)
-            name = ast.unparse(one.target).removeprefix("self.")
-            given = {each.arg: each.annotation for each in _functions(kind)["__init__"].args.args}
-            node = one.annotation.slice if isinstance(one.annotation, ast.Subscript) else given.get(name)
-            field = self._field(kind.__name__, name, node, {})
-            field.doc = comment(text)
-            yield field
+        for base in reversed(lineage(kind)):
+            for one in base.attributes:
+                field = self._field(base.name, one.name, one.annotation, {})
+                field.doc = comment(one.doc)
+                yield field
 
     def _event(self, service: str) -> str:
         key, value = rules.EVENTS.get(service, ("Key", "Value"))

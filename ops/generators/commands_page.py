@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.ops.cli.program import App, Command
+from quorate.ops.generators.model import REFERENCE
 from quorate.primitives.registry import TYPES, PrimitiveType
 
-PAGE: Final = Path(__file__).parents[1] / "reference" / "commands.generated.md"
 WIDTH: Final = 110
 SHARED: Final = ("--read", "--show-position")
 """Options that ``docs/cli.md`` explains for all types, besides those of the bundles."""
@@ -33,11 +33,12 @@ Where a command has both, give either `--partitions` or `--pinned`, either `--te
 `--end` or `--prefix`, and either `--key` or `--prefix`."""
 
 
-def text() -> str:
-    """The whole page."""
+def files() -> dict[Path, str]:
+    """Returns the text of the page."""
     types = sorted(TYPES, key=lambda found: found.commands)
     contents = ",\n".join(f"[`{found.commands}`](#{found.commands})" for found in types)
-    return "\n\n".join([HEAD, contents, *(part for found in types for part in section(found))]) + "\n"
+    parts = [HEAD, contents, *(part for found in types for part in section(found))]
+    return {REFERENCE / "commands.generated.md": "\n\n".join(parts) + "\n"}
 
 
 def section(found: PrimitiveType) -> Iterator[str]:
@@ -78,7 +79,3 @@ def options(command: Command) -> Iterator[str]:
             shown = one.names[0] if one.flag else f"{one.usage} ..." if one.repeats else one.usage
             optional.setdefault(one.group if one.group.exclusive else one, []).append(shown)
     yield from (f"[{' | '.join(choices)}]" for choices in optional.values())
-
-
-if __name__ == "__main__":
-    PAGE.write_text(text(), encoding="utf-8")

@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 from typing import Final
 
+from quorate.ops.generators.model import REFERENCE
 from quorate.primitives.registry import TYPES, PrimitiveType, handle
 
-PAGE: Final = Path(__file__).parents[1] / "reference" / "types.generated.md"
 HEAD: Final = """# Types of primitives
 
 <!-- `make generated` writes this page from primitives/registry.py and the handles' docstrings. -->
@@ -20,9 +20,9 @@ In a type's source folder, `handle.py` runs in the client and `machine.py` in ev
 """
 
 
-def text() -> str:
-    """The whole page."""
-    return HEAD + "".join(row(found) for found in sorted(TYPES))
+def files() -> dict[Path, str]:
+    """Returns the text of the page."""
+    return {REFERENCE / "types.generated.md": HEAD + "".join(map(row, sorted(TYPES)))}
 
 
 def row(found: PrimitiveType) -> str:
@@ -37,7 +37,3 @@ def row(found: PrimitiveType) -> str:
         f"[`{found.name}/`](../../primitives/types/{found.name})",
     )
     return f"| {' | '.join(cells)} |\n"
-
-
-if __name__ == "__main__":
-    PAGE.write_text(text(), encoding="utf-8")

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from quorate.ops.generators.model import REFERENCE
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import Argument, Flags, Operation, Operations
 from quorate.primitives.wire.records import Type
 
-PAGE: Final = Path(__file__).resolve().parents[1] / "reference" / "operations.generated.md"
 HEAD: Final = """\
 # Operations
 
@@ -84,14 +84,10 @@ def section(described: Operations) -> Iterator[str]:
             yield row(*found, ", ".join(dict.fromkeys(names)))
 
 
-def text() -> str:
-    """The whole page."""
+def files() -> dict[Path, str]:
+    """Returns the text of the page."""
     lines = [HEAD]
     for number, described in sorted(OPERATIONS.items()):
         if number > Type.SYSTEM:
             lines += [f"## {number} {NAMES[number]}\n", *section(described), ""]
-    return "\n".join(lines)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(text(), encoding="utf-8")
+    return {REFERENCE / "operations.generated.md": "\n".join(lines)}

@@ -9,14 +9,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from quorate.ops.generators import grpc_rules as rules
+from quorate.ops.generators.specification import Dependencies, commented
 from quorate.router.blocking.order import ALONE, READ, WRITE, kind_of
-from quorate.router.languages.generator import rules
-from quorate.router.languages.generator.specification import commented
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
 
-ROOT: Final = FILE.parent / "java" / "src" / "generated"
-SHELVES: Final = {"errors": ("a-o", "p-z"), "handles": ("a-l", "m-z"), "records": ("a-e", "f-l", "m-z")}
-"""Folders that are divided by initials, to keep them small. pom.xml names each folder."""
+FOLDER: Final = FILE.parent / "java" / "src" / "generated" / "quorate"
 HEAD: Final = "// Do not edit: `make generated` writes this file from the Python handles.\npackage quorate;\n"
 IMPORTS: Final = (
     "com.fasterxml.jackson.core.type.TypeReference", "java.time.Duration", "java.util.Collection",
@@ -119,15 +117,13 @@ public void serve(Function<V, V> handler) {
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """The text of each file."""
+    """Returns the text of each file."""
     found = {}
-    for folder, name, text in _Writer(schema).classes():
-        initial = name.removeprefix("Distributed")[0].lower()
-        shelf = next((f"-{one}" for one in SHELVES.get(folder, ()) if initial <= one[-1]), "")
+    for name, text in _Writer(schema).classes():
         imports = "".join(
             f"import {one};\n" for one in IMPORTS if re.search(rf"\b{one.split('.')[-1]}\b", text)
         )
-        found[ROOT / (folder + shelf) / "quorate" / f"{name}.java"] = _join((HEAD, imports, text), "\n")
+        found[FOLDER / f"{name}.java"] = _join((HEAD, imports, text), "\n")
     return found
 
 
@@ -161,29 +157,29 @@ class _Writer:
         self.schema: Final = schema
         self.messages: Final = schema.messages
         self.services: Final = {one.name: one for one in schema.services if one.target}
+        self.dependencies: Final = Dependencies(schema)
         self.errors: Final = schema.errors | {"TimedOut": "Cancelled"}
         self.error_docs: Final = schema.error_docs | {"TimedOut": _TIMED_OUT}
         self.options: Final[dict[str, set[str]]] = {}
         """The types that each option has in the methods written so far."""
 
-    def classes(self) -> Iterator[tuple[str, str, str]]:
-        """The folder, name and text of each."""
+    def classes(self) -> Iterator[tuple[str, str]]:
+        """The name and text of each."""
         for name, service in self.services.items():
-            folder = "grants" if service.target == "HeldTarget" else "handles"
-            yield folder, self.class_name(name), self.service(service)
+            yield self.class_name(name), self.service(service)
         for name, message in self.messages.items():
             if message.role in ("record", "union", "event"):
-                yield "events" if message.role == "event" else "records", name, self.record(message)
+                yield name, self.record(message)
         for kind, parent in self.errors.items():
             name = _exception(kind)
-            yield "errors", name, self.doc(self.error_docs[kind]) + _block(
+            yield name, self.doc(self.error_docs[kind]) + _block(
                 f"public class {name} extends {_exception(parent)}",
                 "private static final long serialVersionUID = 1;", "/** Makes one, as for a test. */\n"
                 + _block(f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'),
                 _block(f"{name}(String kind, String message, Retry retry)", "super(kind, message, retry);"),
             )
-        yield "client", "Wire", self.wire()
-        yield "client", "Option", self.option_class()
+        yield "Wire", self.wire()
+        yield "Option", self.option_class()
 
     # --- Names and types ------------------------------------------------------------------------------
 
@@ -192,19 +188,8 @@ class _Writer:
             return f"Distributed{name}"
         return "Primitives" if name == "Client" else name
 
-    def reached(self, name: str, seen: set[str]) -> set[str]:
-        """Adds all types that a service or message uses."""
-        if name not in seen:
-            seen.add(name)
-            for field in self.messages[name].fields if name in self.messages else ():
-                self.reached(field.type, seen)
-            for method in self.services[name].methods if name in self.services else ():
-                for field in self.messages[method.request].fields[1:] + self.messages[method.response].fields:
-                    self.reached(field.type, seen)
-        return seen
-
     def variables(self, name: str) -> str:
-        used = self.reached(name, set())
+        used = self.dependencies.of(name)
         return "K" * ("key" in used) + "V" * ("value" in used)
 
     def type(self, name: str) -> str:
@@ -414,11 +399,7 @@ class _Writer:
             f"param {_name(one.name)} {one.doc}{' Null if absent.' * (one.label == 'optional')}"
             for one in fields if one.doc or one.label == "optional"
         ]
-        inputs: set[str] = set()
-        for one in self.messages.values():
-            if one.role == "request":
-                self.reached(one.name, inputs)
-        factories = self.factories(message) if message.name in inputs else ()
+        factories = self.factories(message) if message.name in self.dependencies.sent else ()
         doc = self.doc(message.doc or f"The message `{message.name}`.", tags)
         return doc + _block(f"public record {own}({components}\n)", *factories)
 

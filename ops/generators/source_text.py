@@ -1,4 +1,4 @@
-"""Formats the Python source that the generators write, as the rest of the code is formatted."""
+"""Lays out the Python source that the generators write."""
 
 from __future__ import annotations
 

@@ -1,0 +1,13 @@
+"""Writes the files with "generated" in their paths, for ``make generated``. No client or node imports this.
+
+The async client and its handles are the only definition of the API. ``model.py`` reads their sources, and
+the generators translate that model:
+
+- ``openers.py``: ``client.map()`` and the like, and the public names for type checkers
+- ``blocking.py``: the classes of the blocking client
+- ``grpc_schema.py``: the gRPC API as data, with the exceptions in ``grpc_rules.py``. From that schema,
+  ``specification.py`` writes the ``.proto`` file, and ``go.py`` and ``java.py`` write the typed methods
+- ``api_page.py``, ``types_page.py``, ``commands_page.py``, ``operations_page.py``: ``docs/reference/``
+
+Each module that ``__main__.py`` lists has a function ``files()``, which returns the text of each output.
+"""

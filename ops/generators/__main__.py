@@ -1,0 +1,39 @@
+"""Runs all generators."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+from quorate.ops.generators.java import FOLDER as JAVA_FOLDER
+from quorate.ops.generators.model import Unsupported
+
+GENERATORS: Final = (
+    "openers", "blocking", "grpc_schema", "api_page", "types_page", "commands_page", "operations_page",
+)
+"""Each is imported only when its turn comes, because it may import what an earlier one has just written."""
+
+
+def files(generator: str) -> dict[Path, str]:
+    """Returns the text of each file of a generator."""
+    found: dict[Path, str] = import_module(f"quorate.ops.generators.{generator}").files()
+    return found
+
+
+def main() -> None:
+    """Writes all files, and removes the Java classes that no longer exist."""
+    obsolete = set(JAVA_FOLDER.glob("*.java"))
+    for generator in GENERATORS:
+        for path, text in files(generator).items():
+            path.write_text(text, encoding="utf-8")
+            obsolete.discard(path)
+    for path in obsolete:
+        path.unlink()
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except Unsupported as error:
+        raise SystemExit(f"make generated: {error}") from None
