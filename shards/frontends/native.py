@@ -52,6 +52,7 @@ from quorate.shards.frontends.gate.on_behalf import introduced
 from quorate.shards.logs import log
 from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
 from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.listeners import Listeners
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 """If a client leaves more answers than this unread, its connection is closed."""
@@ -188,7 +189,7 @@ class ClientServer:
     # --- Tasks --------------------------------------------------------------------------------------
 
     async def run(
-        self, listeners: Sequence[trio.abc.Listener[Any]], *,
+        self, listeners: Listeners, *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be

@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 import resource
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -32,9 +32,9 @@ from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_st
 from quorate.shards.frontends.gate.connection_limits import ConnectionLimit
 from quorate.shards.frontends.gate.relayed import label_of
 from quorate.shards.logs import log
-from quorate.shards.runtime.peers.mux import is_wildcard
 from quorate.shards.runtime.process.certificate import hosts_of, is_named
 from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.runtime.process.listeners import Listeners, reachable_address
 from quorate.shards.storage.database.journal import Report
 from quorate.shards.storage.database.ports import Ports, etcd_service
 from quorate.shards.storage.database.reports import active_report
@@ -46,7 +46,6 @@ DIAL_S: Final = 1.0
 SLOW_S: Final = 1.0
 """A client that takes this long to read a chunk may lose its place at a full standby."""
 _CHUNK_BYTES: Final = 256 << 10
-_Listeners = Sequence[trio.abc.Listener[Any]]
 
 
 def _services(config: NodeConfig) -> dict[str, Address]:
@@ -58,9 +57,7 @@ def _services(config: NodeConfig) -> dict[str, Address]:
 
 def describe_ports(config: NodeConfig) -> str:
     """What standbys need to pass connections on to this process, as JSON. Raises :class:`StartError`."""
-    ports = {}
-    for name, (host, port) in _services(config).items():
-        ports[name] = address_text((config.advertise[0] if is_wildcard(host) else host, port))
+    ports = {name: reachable_address(config, address) for name, address in _services(config).items()}
     ports["clients"] = address_text(config.advertise)
     for address, namespace in config.etcd_settings.advertise:
         ports[etcd_service(namespace, is_advertised=True)] = address_text(address)
@@ -133,7 +130,7 @@ class StandbyPorts(SystemNetwork):
         self._config: Final = config
         self._roles: Final = roles
         self._own: Final = Ports.decode(roles.settings.ports).addresses
-        self._listeners: Final[dict[Address, _Listeners]] = {}
+        self._listeners: Final[dict[Address, Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         # Each connection takes two descriptors, and the cache needs some.
         self._places: Final = Places(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
@@ -141,7 +138,7 @@ class StandbyPorts(SystemNetwork):
         self._first_seqs: Final[dict[bytes, int]] = {}
         """By cluster: the journal's newest record when this standby first looked."""
 
-    async def listen(self, host: str, port: int) -> _Listeners:
+    async def listen(self, host: str, port: int) -> Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)
 
     async def aclose(self) -> None:

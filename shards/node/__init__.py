@@ -1,12 +1,13 @@
 """A node: runs the engine, and connects it to the network, the clock and the disk.
 
 - ``node.py``: starts and stops a node. Start reading here.
-- ``driver.py``, ``effects.py``: the engine's rounds, and what they ask for
-- ``platform.py``: what a node runs on, real or simulated
+- ``identity.py``, ``parts.py``, ``servers.py``: the steps that build it
+- ``driver.py``, ``effects.py``: run the engine's rounds, and carry out their effects
+- ``platform.py``: the network, clock and disk, real or simulated
+- ``maintenance.py``: background jobs, with ``access_recovery.py`` and ``cut_links.py``
+- ``quotas.py``, ``namespace_use.py``, ``stored_bytes.py``: the usage of namespaces
+- ``self_description.py``, ``spans.py``: the node's reports and traces
+- ``on_database.py``, ``rollbacks.py``: a process with ``--database``
 - ``embedded/``: nodes inside programs
 - ``offline/``: recovers or restores a node's data without a running cluster
-- ``on_database.py``, ``rollbacks.py``: a process with ``--database``
-- ``quotas.py``, ``namespace_use.py``, ``stored_bytes.py``: what namespaces use
-- ``access_recovery.py``: access recovery; ``waiting.py``: what a node waits for before it serves
-- ``expiry.py``, ``spans.py``: tokens that end, and traces
 """

@@ -16,17 +16,16 @@ from __future__ import annotations
 import math
 import select
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Final, NoReturn, Protocol
 
 import trio
 
-from quorate.primitives.wire.ids import NodeId
 from quorate.router.links.network import Poller
 from quorate.router.links.poller import SystemPoller
-from quorate.shards.node.effects import ClientSender, EffectRunner, PeerSender
-from quorate.shards.replica.interfaces.effects import Effects, TracedCall
+from quorate.shards.node.effects import EffectRunner
+from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.store import Syncer
 from quorate.shards.replica.system.timing import Timing
 from quorate.shards.runtime.process.faults import Contained
@@ -221,17 +220,15 @@ class Driver:
     """Runs one engine and carries out its effects."""
 
     def __init__(
-        self, engine: Rounds, leaderships: Leaderships, waker: Waker, peers: PeerSender,
-        clients: ClientSender, names: Mapping[NodeId, str], ready: Callable[[], object],
-        traced: Callable[[Sequence[TracedCall]], object] | None = None,
+        self, engine: Rounds, leaderships: Leaderships, waker: Waker, effects: EffectRunner,
+        ready: Callable[[], object],
     ) -> None:
-        """Every caller that puts something into the engine's inbox calls ``waker.wake``. ``names`` has the
-        names of all nodes by id, and changes with the cluster. ``ready`` is called once, when the engine
-        serves. ``traced`` makes spans of calls."""
+        """Every caller that puts something into the engine's inbox calls ``waker.wake``. ``ready`` is called
+        once, when the engine serves."""
         self._engine: Final = engine
         self._leaderships: Final = leaderships
         self._waker: Final = waker
-        self._effects: Final = EffectRunner(peers, clients, names, traced)
+        self._effects: Final = effects
         self._ready: Callable[[], object] | None = ready
         self._failure: Exception | None = None
         self._running = False

@@ -42,7 +42,7 @@ class EffectRunner:
         self, peers: PeerSender, clients: ClientSender, names: Mapping[NodeId, str],
         traced: Callable[[Sequence[TracedCall]], object] | None = None,
     ) -> None:
-        """``traced`` makes spans of calls."""
+        """``names`` has the names of all nodes, and changes with the cluster. ``traced`` makes spans."""
         self._traced: Final = traced
         self._peers: Final = peers
         self._clients: Final = clients

@@ -1,23 +1,26 @@
-"""What a node does beside serving: it watches its disk and its certificates, and counts for quotas."""
+"""The background jobs of a node. :func:`jobs_of` lists them, and each starts again if it fails."""
 
 from __future__ import annotations
 
 import errno
-from collections.abc import Awaitable, Callable, Sequence
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import trio
 
-from quorate.router.links.link import ByteLink
 from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
+from quorate.shards.node.access_recovery import take_tokens
+from quorate.shards.node.cut_links import CutLinks
 from quorate.shards.node.driver import Waker
-from quorate.shards.node.self_description import SelfDescription
-from quorate.shards.replica.interfaces.store import Store
+from quorate.shards.node.parts import Parts
 from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.replica.system.access import expiries
 from quorate.shards.replica.system.quotas import quotas
 from quorate.shards.runtime.peers.mux import Mux
 from quorate.shards.runtime.process.audit_file import AuditFile
@@ -30,39 +33,64 @@ if TYPE_CHECKING:
     from quorate.shards.node.namespace_use import GatewayUse
 
 CERTIFICATES_S: Final = 1.0
-"""How often the files of certificates are looked at."""
+"""How often the node checks its certificate files."""
 REMIND_S: Final = 86_400.0
 AUDIT_S: Final = 1.0
+EXPIRY_S: Final = 1.0
 QUOTAS_S: Final = 5.0
-"""How often a node looks whether there are quotas, until there are."""
+"""How often the node checks whether the cluster has a quota, until it has one."""
 SPACE_S: Final = 0.25
-"""How often the free space of the disk is looked at when there is little."""
+"""How often the node checks the disk's free space when there is little."""
 SPACE_REST_S: Final = 1.0
-"""The same when there is much, so that a node at rest seldom wakes up."""
+"""The same when there is much, so that an idle node seldom wakes up."""
 HAND_OVER_PATIENCE_S: Final = 5.0
 """Clients of a node whose disk is full wait for so long if other nodes may take over its groups."""
+
+
+def jobs_of(
+    parts: Parts, gateways: Sequence[GatewayUse]
+) -> Iterator[tuple[str, Callable[[], Awaitable[object]]]]:
+    """The node's jobs in the order in which they start, each with its name for the log."""
+    resources, engine, gate = parts.resources, parts.engine, parts.gate
+    config, platform, space = resources.config, resources.platform, resources.storage.space
+    yield "ending the work of refused callers", gate.run
+    yield "looking for a new administrator", partial(take_tokens, config.data, parts.cluster, gate)
+    if resources.credentials is not None:
+        hosts = config.advertise[0], config.cluster[config.name][0]
+        follow = partial(follow_files, resources.credentials, hosts, (gate, parts.mux), parts.certificates)
+        yield "reading the certificates", follow
+    if space is not None:
+        yield "measuring the disk's space", partial(watch_space, space, engine, parts.waker)
+    yield "counting for quotas", partial(count_quotas, parts, gateways)
+    cut_links = CutLinks(
+        engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
+    )
+    yield "looking for cut links", cut_links.run
+    yield "watching for expired tokens", partial(log_expired_tokens, parts.cluster)
+    if resources.audit is not None:
+        yield "writing the audit log", partial(keep_audit, resources.audit)
 
 
 async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
     """Tells the engine how much space is missing. It takes no new data while the disk is almost full."""
     since = trio.current_time()
     while True:
-        former, now = engine.disk.shortage, trio.current_time()
-        shortage = space.check(former)
-        if shortage and not former:
+        before, now = engine.disk.shortage, trio.current_time()
+        shortage = space.check(before)
+        if shortage and not before:
             since = now
             log.error(
                 f"the disk is full: {space.free >> 20} MiB are free, {space.reserve >> 20} MiB are needed; "
                 "the node takes no new data until there is space again"
             )
-        elif former and not shortage:
+        elif before and not shortage:
             log.warning("the disk has space again, so the node takes new data")
         engine.disk.shortage = shortage
         engine.disk.is_full = bool(shortage) and (
             now - since >= HAND_OVER_PATIENCE_S
             or (shortage != Shortage.SEVERE and not engine.leaderships.has_successors)
         )
-        if shortage != former:
+        if shortage != before:
             waker.wake()
         if space.must_keep:
             try:
@@ -75,31 +103,35 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
         await trio.sleep(SPACE_S if is_near else SPACE_REST_S)
 
 
-async def dial_itself(address: str, connect: Callable[[], ByteLink], wanted: str) -> ByteLink:
-    """Connects to the node at ``address`` only. It passes on what others must answer, and they trust it."""
-    await trio.lowlevel.checkpoint()
-    if wanted != address:
-        raise ConnectionRefusedError("this node asks the others")
-    return connect()
-
-
-async def count_quotas(
-    address: str, dial: Callable[[str], Awaitable[ByteLink]], cluster: ClusterAccess, engine: Engine,
-    itself: SelfDescription, store: Store, gateways: Sequence[GatewayUse] = (),
-) -> None:
-    """Counts what namespaces use once any has a quota. Until then it does not load what that needs."""
+async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
+    """Counts what namespaces use once any has a quota. Until then it does not import the code for that."""
+    engine, store = parts.engine, parts.resources.storage.store
     while True:
         await trio.sleep(QUOTAS_S)
-        if quotas(cluster.settings):
+        if quotas(parts.cluster.settings):
             break
     from quorate.shards.node.namespace_use import NamespaceUse
     from quorate.shards.node.quotas import QuotaMeter
 
     use = NamespaceUse(engine.cluster_view, engine.groups, store, engine.watches.primitives, gateways)
-    itself.count_with(use.of)
+    parts.description.count_with(use.of)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(use.stored.run)
-        nursery.start_soon(QuotaMeter(address, dial, cluster, engine.quota_use).run)
+        nursery.start_soon(QuotaMeter(parts.address, parts.dial_local, parts.cluster, engine.quota_use).run)
+
+
+async def log_expired_tokens(cluster: ClusterAccess) -> None:
+    """Logs each token when it expires, on the node that leads group 0. Each node refuses an expired token by
+    its own clock. None deletes it: if the clock was wrong, the token is valid again once that is fixed."""
+    last_s = time.time()
+    while True:
+        await trio.sleep(EXPIRY_S)
+        now_s = time.time()
+        if cluster.leads_cluster:
+            for token, at in expiries(cluster.settings).items():
+                if last_s < at <= now_s:
+                    log.info("a token has expired; `quorate token revoke` forgets it", token=token)
+        last_s = now_s
 
 
 async def keep_audit(audit: AuditFile) -> None:
@@ -138,7 +170,7 @@ async def follow_files(
             is_new = _refresh(credentials, ports)
             if is_new:
                 log.info("certificates reloaded")
-            if is_new or objection:  # The former files may have returned.
+            if is_new or objection:  # The previous files may have returned.
                 remind_at, objection = trio.current_time(), ""
             if trio.current_time() >= remind_at:
                 remind_at += REMIND_S

@@ -22,8 +22,9 @@ from quorate.shards.frontends.monitoring.build import release
 from quorate.shards.frontends.monitoring.database import DatabaseProcess
 from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
 from quorate.shards.logs import log
-from quorate.shards.node.node import RunningNode, prepare_node, run_node, serve_operators
+from quorate.shards.node.node import RunningNode, prepare_node, run_node
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
+from quorate.shards.node.servers import serve_standby_http
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import (
     DatabaseConfig,
@@ -164,7 +165,7 @@ class _Host:
         """Runs the node whenever the roles want it, and a standby's ports in between."""
         while True:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(serve_operators, config, process)
+                nursery.start_soon(serve_standby_http, config, process)
                 nursery.start_soon(keep_running, "passing connections on", ports.run)
                 tenure = await self._starts.receive()
                 nursery.cancel_scope.cancel()

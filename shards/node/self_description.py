@@ -1,43 +1,47 @@
-"""What a node tells its engine about itself, for operators and for other nodes."""
+"""Describes a node to operators and to other nodes: its condition, its usage, and what it waits for."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.monitoring.condition import condition
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
 from quorate.shards.frontends.monitoring.report import report
 from quorate.shards.replica.interfaces.surroundings import UNCOUNTED, Usage
+from quorate.shards.runtime.peers.peers import Peers
 from quorate.shards.runtime.process.config import NodeConfig
+from quorate.shards.runtime.process.listeners import admin_needs_tls, reachable_address
+
+_NAMES_SHOWN: Final = 5
 
 
 class SelfDescription:
     """See :class:`~quorate.shards.replica.interfaces.surroundings.Process`. The engine exists before the
     other parts of the node, which are described from :meth:`begin` on."""
 
-    def __init__(self, config: NodeConfig, usage: Usage, dashboard: str | None) -> None:
-        """``dashboard``: the URL of the node's dashboard."""
+    def __init__(self, config: NodeConfig, usage: Usage) -> None:
         self._config: Final = config
         self._usage: Final = usage
-        self._dashboard: Final = dashboard
+        self._dashboard: Final = _dashboard_url(config)
         self._node: MeasuredNode | None = None
         self._count: Callable[[bytes, bool], Mapping[str, int]] | None = None
 
     def begin(self, node: MeasuredNode) -> None:
-        """The node has all its parts."""
+        """Describes these parts from now on."""
         self._node = node
 
     def count_with(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:
-        """The node counts what primitives use from now on, since there are quotas."""
+        """Answers :meth:`use_of` with ``count`` from now on. Called once the cluster has a quota."""
         self._count = count
 
     def usage(self, groups: int) -> dict[str, Any] | None:
-        """What the process uses of its computer."""
+        """The process's CPU time and memory."""
         return self._usage.describe(groups)
 
     def report(self) -> dict[str, Any]:
-        """What it says about itself in a support bundle."""
+        """The node's part of a support bundle."""
         return {} if self._node is None else report(self._config, self._node)
 
     def condition(self) -> dict[str, Any]:
@@ -50,9 +54,39 @@ class SelfDescription:
         return None if database is None else database.describe()
 
     def client(self, connection: int) -> str:
-        """What the client of a connection calls itself."""
+        """The name that a connection's client has given."""
         return "" if self._node is None else self._node.clients.name_of(connection)
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """What primitives use in the groups that this node leads, for quotas."""
+        """The usage of ``primitives`` in the groups that this node leads, for quotas."""
         return UNCOUNTED if self._count is None else self._count(primitives, renew)
+
+
+def _dashboard_url(config: NodeConfig) -> str | None:
+    if config.admin is None:
+        return None
+    scheme = "https" if admin_needs_tls(config, config.admin) else "http"
+    return f"{scheme}://{reachable_address(config, config.admin)}/"
+
+
+def waits_for(engine: Engine, peers: Peers) -> str:
+    """Says what the node waits for, as in "nodes n2 and n3"; empty if it is ready."""
+    if engine.ready:
+        return "its replicas to catch up" if engine.catching_up() else ""
+    absent = _listed(peers.absent)
+    if engine.shard_map is None:
+        return absent or "the cluster to form"
+    led = [driver.replica.leader for driver in engine.groups.values() if driver.replica.is_voter]
+    missing = sum(not leader for leader in led)
+    if not missing:
+        return "the cluster to take in this node"
+    text = f"leaders of {missing} of its {len(led)} groups"
+    return f"{text}, without a connection to {absent}" if absent else text
+
+
+def _listed(names: Sequence[str]) -> str:
+    if not names:
+        return ""
+    more = len(names) - _NAMES_SHOWN
+    shown = ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return f"node{'s' if len(names) > 1 else ''} {shown}"

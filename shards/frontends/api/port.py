@@ -7,10 +7,10 @@ also connects to other nodes, as its caller.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import trio
 
@@ -28,6 +28,7 @@ from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.on_behalf import dial_for
 from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.frontends.monitoring.measured import GrpcCounts
+from quorate.shards.runtime.process.listeners import Listeners
 
 
 class GrpcPort:
@@ -35,19 +36,23 @@ class GrpcPort:
 
     def __init__(
         self, engine: Engine, address: str, ready: trio.Event, connect: Callable[[Caller], ByteLink], *,
-        door: Door, poller: Poller,
+        door: Door, poller: Poller, follows_standby: bool,
     ) -> None:
-        """``connect`` opens a connection to this node, which has ``address`` for its own clients."""
+        """``connect`` opens a connection to this node, which has ``address`` for its own clients.
+        ``follows_standby``: the listeners may come from a standby, with connections in their queues."""
         self._engine: Final = engine
         self._address: Final = address
         self._ready: Final = ready
         self._connect: Final = connect
+        self._follows_standby: Final = follows_standby
         # A session has up to two connections to the node's own port, which must keep room for others.
         self._service: Final = Service(self, door.gate, max(1, min(SESSIONS_MAX, door.limits.all // 3)))
         self.port: Final = Port(API, door, self._service.unary, self._service.streaming, poller=poller)
 
-    async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
+    async def run(self, listeners: Listeners) -> None:
         """Serves until cancelled. Closes ``listeners``."""
+        if self._follows_standby:  # Connections that have waited for a takeover would see their calls fail.
+            await self._ready.wait()
         async with trio.open_nursery() as nursery:
             await nursery.start(self._service.run)
             await self.port.run(listeners)

@@ -6,11 +6,11 @@ nothing is checked here that is not checked for everybody. """
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from random import Random
-from typing import Any, Final
+from typing import Final
 
 import trio
 
@@ -65,6 +65,7 @@ from quorate.shards.logs import log
 from quorate.shards.replica.system.access import Right
 from quorate.shards.runtime.process.config import EtcdSettings
 from quorate.shards.runtime.process.faults import Contained, keep_running
+from quorate.shards.runtime.process.listeners import Listeners
 
 IDLE_S: Final = 60.0
 """A caller's client is closed when nothing has used it for so long."""
@@ -164,7 +165,7 @@ class Gateway:
             plain=JsonCalls(unary, streaming).begin,
         )
 
-    async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
+    async def run(self, listeners: Listeners) -> None:
         """Serves until cancelled. Closes ``listeners``."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery

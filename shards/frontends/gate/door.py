@@ -7,7 +7,7 @@ them: a user's connection is admitted within a few round trips, so it is never t
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
@@ -36,6 +36,7 @@ from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
 from quorate.shards.frontends.gate.refused_clients import RefusedClients
 from quorate.shards.frontends.gate.relayed import relayed_caller
 from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.listeners import Listeners
 
 _REVOKED: Final = Denial(Cause.CERTIFICATE, REVOKED)
 _DISPLACED: Final = Denial(
@@ -254,7 +255,7 @@ class Door:
 
     # --- Tasks ----------------------------------------------------------------------------------------
 
-    async def run(self, listeners: Sequence[trio.abc.Listener[Any]], entrance: Entrance) -> NoReturn:
+    async def run(self, listeners: Listeners, entrance: Entrance) -> NoReturn:
         """Accepts connections, and closes the late ones, until cancelled. Closes ``listeners``."""
         is_plain = self.gate.credentials is None and not self.gate.relay_key
         async with trio.open_nursery() as nursery:

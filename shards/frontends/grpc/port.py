@@ -32,6 +32,7 @@ from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.listeners import Listeners
 
 CROWDED: Final = 0.9
 """From this part of the connections that a port may have, unused ones are closed."""
@@ -97,7 +98,7 @@ class Port:
         """Exists from :meth:`leave` on; set when no connection is left."""
 
     async def run(
-        self, listeners: Sequence[trio.abc.Listener[Any]], *,
+        self, listeners: Listeners, *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serves until cancelled. Closes ``listeners``."""

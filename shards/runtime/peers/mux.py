@@ -26,7 +26,7 @@ import trio
 
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
-from quorate.router.addresses import counted_host, numeric_address
+from quorate.router.addresses import counted_host
 from quorate.router.links.dialing import NO_ANSWER, limit_silence, plain_reason
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, Network, NetworkStream, Poller, Transfer, host_of
@@ -59,6 +59,7 @@ from quorate.shards.runtime.peers.queue import QueueStatistics
 from quorate.shards.runtime.process.certificate import objection_to_peer
 from quorate.shards.runtime.process.config import Address, address_text, text_address
 from quorate.shards.runtime.process.faults import Contained, keep_running
+from quorate.shards.runtime.process.listeners import Listeners, is_wildcard
 
 if TYPE_CHECKING:
     from random import Random
@@ -142,10 +143,12 @@ class Mux:
     """This node's connections to its peers."""
 
     def __init__(
-        self, name: str, cluster: Mapping[str, Address], owner: Owner, random: Random, timing: MuxTiming,
+        self, name: str, cluster: Mapping[str, Address], owner: Owner, random: Random, timing: MuxTiming, *,
         network: Network = SYSTEM, poller: Poller | None = None, credentials: Credentials | None = None,
+        announces_address: bool = False,
     ) -> None:
-        """``poller`` polls the connections that are up. With ``credentials`` they use TLS."""
+        """``poller`` polls the connections that are up. With ``credentials`` they use TLS. With
+        ``announces_address``, the node's first probes come early, to tell its peers where to dial it."""
         self._credentials: Final = credentials
         self._name: Final = name
         self._cluster: dict[str, tuple[Address, ...]] = {one: (address,) for one, address in cluster.items()}
@@ -155,8 +158,7 @@ class Mux:
         self._dialling: Final[set[str]] = set()
         """Peers that a task dials."""
         self._nursery: trio.Nursery | None = None
-        self.has_moved = False
-        """Whether this node's address may have changed since its last start. Then it tells its peers soon."""
+        self._announces_address: Final = announces_address
         self._owner: Final = owner
         self._random: Final = random
         self._timing: Final = timing
@@ -250,7 +252,7 @@ class Mux:
     # --- Tasks --------------------------------------------------------------------------------------
 
     @trio.lowlevel.enable_ki_protection
-    async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
+    async def run(self, listeners: Listeners) -> None:
         """Accepts and dials connections until cancelled. Closes ``listeners``."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.serve_listeners, self._accept, list(listeners))
@@ -328,7 +330,7 @@ class Mux:
             for name in list(self._cluster):
                 if name < self._name and name not in self._up and not self._owner.formed:
                     await self._dial(name, Purpose.PROBE)
-        pause_s = self._timing.pause_s_max if self.has_moved else self._timing.missing_s
+        pause_s = self._timing.pause_s_max if self._announces_address else self._timing.missing_s
         while True:
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, self._timing.missing_s_max)
@@ -551,9 +553,3 @@ class Mux:
 
 def _encode_disconnect(reason: str) -> bytes:
     return encode_refused(Refusal(RefusalCode.DISCONNECT, reason))
-
-
-def is_wildcard(host: str) -> bool:
-    """Whether the host stands for all addresses of a computer."""
-    number = numeric_address(host)
-    return number is not None and number.is_unspecified

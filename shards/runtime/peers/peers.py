@@ -121,8 +121,8 @@ class Peers:
         self._started_ms = clock.monotonic_ms()
         self._up: dict[str, _Peer] = {}
         self._changes_sent = founder.changes
-        self.connections: Connections | None = None
-        """The multiplexer, set once it exists."""
+        self._connections: Connections | None = None
+        """None until :meth:`begin`, since the multiplexer is built with this object as its owner."""
 
     @property
     def formed(self) -> bool:
@@ -239,16 +239,18 @@ class Peers:
             address = text_address(info.peer_address)
             if address is not None:
                 addresses[info.name] = address
-        if self.connections is not None:
-            self.connections.patience = timing_of(state).patience
-            self.connections.follow(addresses)
+        if self._connections is not None:
+            self._connections.patience = timing_of(state).patience
+            self._connections.follow(addresses)
             for name, peer in list(self._up.items()):
                 refusal = self._objection(state, peer.hello)
                 if refusal is not None:
-                    self.connections.refuse(name, refusal)
+                    self._connections.refuse(name, refusal)
 
-    def begin(self) -> None:
-        """Forms the cluster if that needs no peer: it has a single node, or had formed before."""
+    def begin(self, connections: Connections) -> None:
+        """Points the multiplexer at the known peers. Forms the cluster if that needs no peer: it has a single
+        node, or had formed before."""
+        self._connections = connections
         if isinstance(self._founder, Founder) and self._founder.formed:
             self._form(self._founder)
         if self._engine.cluster is not None:
@@ -284,8 +286,8 @@ class Peers:
             self._form(founder)
         if founder.changes != self._changes_sent:
             self._changes_sent = founder.changes
-            if self.connections is not None:
-                self.connections.tell_all(self.statement())
+            if self._connections is not None:
+                self._connections.tell_all(self.statement())
         if founder.formed:
             for peer in self._up.values():
                 if peer.formed and not peer.is_reported:

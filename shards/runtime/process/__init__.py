@@ -1,6 +1,7 @@
 """What the parts of a node's process share.
 
 - ``config.py``, ``faults.py``: the configuration, and unexpected errors
+- ``listeners.py``: the node's endpoints, and the interface of their servers
 - ``certificate.py``, ``certificate_expiry.py``: the node's certificates, and when they end
 - ``cluster_access.py``: the cluster's state, for tasks beside the node
 - ``audit_file.py``: the file of the audit log

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import gc
 import resource
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 GC_THRESHOLDS: Final = (50_000, 50, 50)
 """They make collections rare, at the cost of memory."""
+SWITCH_INTERVAL_S: Final = 0.0005
+"""How long the sync thread may wait for the interpreter. The default of 5 ms would show in the slowest
+writes."""
 
 
 def raise_descriptor_limit() -> None:
@@ -14,3 +21,17 @@ def raise_descriptor_limit() -> None:
     limit, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+@contextmanager
+def short_pauses() -> Iterator[None]:
+    """Tunes garbage collection and thread switching for low latency, during the block."""
+    interval_s, thresholds = sys.getswitchinterval(), gc.get_threshold()
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    gc.set_threshold(*GC_THRESHOLDS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*thresholds)
+        gc.unfreeze()
+        sys.setswitchinterval(interval_s)

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 from structlog.testing import capture_logs
 
-from quorate.shards.node.expiry import tell_expired
+from quorate.shards.node.maintenance import log_expired_tokens
 from quorate.shards.replica.system.access import EXPIRY
 
 
@@ -36,7 +36,7 @@ async def test_a_leader_whose_clock_is_wrong_deletes_no_token(
     monkeypatch.setattr(time, "time", lambda: now_s)
     with capture_logs() as said, trio.move_on_after(30):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(tell_expired, leader)
+            nursery.start_soon(log_expired_tokens, leader)
             await trio.sleep(10)
             now_s += 365 * 86_400
     assert not leader.logged

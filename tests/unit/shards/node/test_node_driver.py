@@ -14,6 +14,7 @@ import trio.testing
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
+from quorate.shards.node.effects import EffectRunner
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.runtime.process.round_pacing import INTERVAL_MAX_S, Gathering
@@ -91,10 +92,8 @@ class Rig:
         self.waker = Waker(self.poller, DirectWait(self.poller, gathering) if owns_loop else None)
         self.readies = 0
         names = {NodeId(1): "a", NodeId(2): "b"}
-        self.driver = Driver(
-            self.engine, self.engine, self.waker, FakePeers(self.said), FakeClients(self.said), names,
-            self._ready,
-        )
+        effects = EffectRunner(FakePeers(self.said), FakeClients(self.said), names)
+        self.driver = Driver(self.engine, self.engine, self.waker, effects, self._ready)
 
     def _ready(self) -> None:
         self.readies += 1

@@ -121,9 +121,8 @@ class Node:
             clock=SystemClock(), wake=engine.wake,
         )
         self.peers, self.mux = peers, Mux(self.name, self.cluster, peers, random.Random(1), QUICK)
-        peers.connections = self.mux
         listeners = await trio.open_tcp_listeners(self.cluster[self.name][1], host="127.0.0.1")
-        peers.begin()
+        peers.begin(self.mux)
         await self.mux.run(listeners)
 
     @asynccontextmanager

@@ -1,0 +1,191 @@
+"""Finds a starting node's place in its cluster: it is an initial member, or it joins, or it has joined."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.router.shardmap import NodeInfo, ShardMap
+from quorate.router.tls.certificates import Credentials
+from quorate.shards.engine.engine import Engine
+from quorate.shards.logs import log
+from quorate.shards.node.platform import Platform
+from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.replica.system.orderings import RAFT, ordering_of
+from quorate.shards.runtime.peers.bootstrap import (
+    Founder,
+    FoundingRecord,
+    Joined,
+    ListMismatch,
+    NodeRecord,
+    Started,
+    leaders_text,
+)
+from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose
+from quorate.shards.runtime.peers.joining import ask_to_join
+from quorate.shards.runtime.peers.membership import Admission, JoinRequest, decode_admission, encode_admission
+from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.runtime.process.listeners import check_ports
+
+
+class Identity(NamedTuple):
+    """A node's ids and addresses for one start."""
+
+    info: NodeInfo
+    boot_id: bytes
+    node_ids: dict[str, NodeId]
+    """The ids of this node and its peers by name, as far as known without group 0."""
+    admission: Admission | None
+    """The cluster's answer when this node joined. None for an initial member."""
+
+    def peer_addresses(self, config: NodeConfig) -> dict[str, Address]:
+        """The addresses to dial until group 0 names others. The configuration overrides the admission."""
+        members = () if self.admission is None else self.admission.nodes
+        addresses = {info.name: text_address(info.peer_address) for info in members}
+        return {name: address for name, address in addresses.items() if address} | dict(config.cluster)
+
+    def may_have_new_address(self, shard_map: ShardMap | None) -> bool:
+        """Whether peers may not know where to dial this node, judging by the shard map in its store."""
+        recorded = None if shard_map is None else shard_map.nodes.get(self.info.id)
+        if recorded is not None:
+            return recorded.peer_address != self.info.peer_address
+        # A node that has just joined has not applied its own admission yet, so it has no address to compare.
+        # An initial member has no map until the cluster forms, and until then it probes its peers anyway.
+        return self.admission is not None
+
+
+async def find_identity(
+    config: NodeConfig, platform: Platform, directory: NodeRecord, credentials: Credentials | None
+) -> Identity:
+    """With ``--join``, this asks the cluster. Raises :class:`StartError` and :class:`NodeRemoved`."""
+    boot_id = platform.random.randbytes(16)
+    admission = await _admission(config, platform, directory, boot_id, credentials)
+    if admission is None:
+        # Initial members number themselves in the order of their names, so they agree without a message.
+        names = sorted(config.cluster if directory.founding is None else directory.founding)
+        node_ids = {name: NodeId(number) for number, name in enumerate(names, start=1)}
+    else:
+        node_ids = {info.name: info.id for info in admission.nodes} | {config.name: admission.node}
+    info = NodeInfo(
+        node_ids[config.name], config.name, address_text(config.advertise),
+        address_text(config.cluster[config.name]), directory.store_id,
+    )
+    return Identity(info, boot_id, node_ids, admission)
+
+
+async def _admission(
+    config: NodeConfig, platform: Platform, directory: NodeRecord, boot_id: bytes,
+    credentials: Credentials | None,
+) -> Admission | None:
+    """The first start with ``--join`` waits until the cluster admits the node. Later ones only take new
+    addresses from the members, and go on without them if no member answers."""
+    stored = None if directory.admission is None else decode_admission(directory.admission)
+    if not config.join:
+        return stored
+    if directory.founding is not None:
+        raise StartError(
+            f"{config.data} belongs to a node that founded a cluster, so it cannot join one: "
+            "start it without --join, or use an empty directory"
+        )
+    hello = Hello(
+        version=PEER_VERSION, purpose=Purpose.JOIN, name=config.name, expected="",
+        store_id=directory.store_id, boot_id=boot_id, levels=OWN_LEVELS,
+        cluster_id=b"" if stored is None else stored.cluster_id, node=0 if stored is None else stored.node,
+    )
+    request = JoinRequest(
+        address_text(config.advertise), address_text(config.cluster[config.name]), config.spare,
+        config.labels or (),
+    )
+    if stored is None:
+        await check_ports(config, platform.network)  # Otherwise the cluster gets a member that cannot start.
+    try:
+        admitted = await ask_to_join(
+            platform.network, config.join, hello, request, platform.random, insist=stored is None,
+            credentials=credentials,
+        )
+    except StartError:
+        directory.unbind()  # The next attempt may use another name.
+        raise
+    if stored is not None:
+        return stored if admitted is None else stored._replace(
+            nodes=admitted.nodes, system_nodes=admitted.system_nodes
+        )
+    if admitted is not None:
+        try:
+            directory.record_admission(encode_admission(admitted))
+        except OSError as error:
+            raise StartError(f"the admission cannot be recorded: {error.strerror}") from error
+        log.info("joined the cluster", node=config.name, cluster=admitted.cluster_id.hex())
+    return admitted
+
+
+def take_place(
+    config: NodeConfig, identity: Identity, directory: FoundingRecord, engine: Engine
+) -> Founder | Joined:
+    """Tells a started engine who this node is. Returns the rules by which the node accepts peers. Raises
+    :class:`StartError`."""
+    info, admission = identity.info, identity.admission
+    engine.register(info, config.labels)
+    _warn_of_ignored_options(config, engine, is_initial_member=admission is None)
+    if admission is not None:
+        engine.join(admission.replica, dict(admission.system_nodes))
+        return Joined(info.name, info.store_id, info.client_address, info.peer_address, admission.cluster_id)
+    try:
+        return Founder(_started(config, directory.founding, engine), directory, formed=engine.formed)
+    except ListMismatch as error:
+        raise StartError(str(error)) from error
+    except OSError as error:
+        raise StartError(f"the founding record cannot be written: {error.strerror}") from error
+
+
+def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: Engine) -> Started:
+    addresses = {name: address_text(address) for name, address in config.cluster.items()}
+    state = engine.cluster
+    if founding is not None and state is not None and (
+        state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name}
+    ):
+        # Group 0 lists the nodes now, so --cluster no longer has to name the initial members.
+        listed = {info.name: info.peer_address for info in state.shard_map.nodes.values()} | addresses
+        addresses = {name: listed.get(name, "") for name in founding}
+    return Started(
+        name=config.name, client_address=address_text(config.advertise),
+        peer_address=addresses[config.name], cluster=tuple(sorted(addresses.items())), groups=config.groups,
+        replicas=config.replicas, together=config.together, data=str(config.data),
+        ordering=config.ordering or RAFT,
+    )
+
+
+def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_initial_member: bool) -> None:
+    """Warns if the options differ from those that the cluster was bootstrapped with."""
+    shard_map, state = engine.shard_map, engine.cluster
+    if shard_map is None or state is None:
+        return  # The cluster has not formed yet.
+    if config.ordering not in (None, ordering_of(state)):
+        log.warning(
+            "the protocol was fixed when the cluster was founded; --ordering changes nothing: use `quorate "
+            "snapshot save`, and `quorate snapshot restore --ordering`",
+            ordering=ordering_of(state), asked=config.ordering,
+        )
+    if not is_initial_member or state.founders or state.founded_groups != state.next_group - 1:
+        return  # The other options describe only the initial members and their groups.
+    groups = [info for group, info in shard_map.groups.items() if group != SYSTEM_GROUP]
+    if len(groups) != config.groups:
+        log.warning(
+            "the number of groups was fixed when the cluster was founded; --groups changes nothing",
+            groups=len(groups), asked=config.groups,
+        )
+    leaders = {info.replicas[0][1] for info in groups}
+    if len(groups) > 1 < len(shard_map.nodes) and config.together is not (len(leaders) == 1):
+        log.warning(
+            "where leaders belong was fixed when the cluster was founded; --leaders changes nothing",
+            leaders=leaders_text(len(leaders) == 1), asked=leaders_text(config.together),
+        )
+    replicas = max((len(info.replicas) for info in groups), default=0)
+    asked = min(config.replicas, len(shard_map.nodes))
+    if groups and replicas != asked:
+        log.warning(
+            "the number of replicas was fixed when the cluster was founded; --replicas changes nothing",
+            replicas=replicas, asked=asked,
+        )

@@ -1,0 +1,225 @@
+"""Builds the parts of a node: its engine, the engine's driver, and the servers for peers and native clients.
+
+Each part gets the parts that it needs from its constructor. The exceptions are circles. The engine calls
+:class:`Peers` and :class:`SelfDescription`, and both need the engine, so they are connected afterwards. The
+multiplexer and :class:`Peers` call each other, too; see :meth:`Peers.begin`.
+"""
+
+from __future__ import annotations
+
+import gc
+import resource
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.primitives.types.machine.machine_loading import known_versions
+from quorate.router.links.link import ByteLink
+from quorate.router.links.network import Poller
+from quorate.router.links.poller import SystemPoller
+from quorate.router.tls.certificates import Credentials
+from quorate.shards.engine.engine import Engine
+from quorate.shards.frontends.gate.cluster_news import ClusterNews
+from quorate.shards.frontends.gate.connection_limits import ClientLimits
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.monitoring.measured import CertificateNews
+from quorate.shards.frontends.native import ClientServer
+from quorate.shards.node.driver import DirectWait, Driver, Waker
+from quorate.shards.node.effects import EffectRunner
+from quorate.shards.node.identity import Identity, take_place
+from quorate.shards.node.platform import NodeStore, Platform
+from quorate.shards.node.rollbacks import Rollbacks
+from quorate.shards.node.self_description import SelfDescription
+from quorate.shards.replica.interfaces.effects import TracedCall
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Clock
+from quorate.shards.replica.system.access import NO_ACCESS
+from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.runtime.peers.bootstrap import NodeRecord
+from quorate.shards.runtime.peers.mux import Mux, MuxTiming
+from quorate.shards.runtime.peers.peers import Peers
+from quorate.shards.runtime.process.audit_file import AuditFile
+from quorate.shards.runtime.process.cluster_access import ClusterAccess
+from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartError, address_text
+from quorate.shards.runtime.process.listeners import reachable_address
+
+DESCRIPTORS_KEPT: Final = 1024
+"""File descriptors that are reserved for the store, the peers and the listeners."""
+
+
+class Resources(NamedTuple):
+    """Everything that a node opens before it builds its parts."""
+
+    config: NodeConfig
+    platform: Platform
+    storage: NodeStore
+    poller: Poller
+    audit: AuditFile | None
+    credentials: Credentials | None
+
+
+class Parts:
+    """The parts that every node has. Building them loads the store, but starts no task and opens no port."""
+
+    def __init__(self, resources: Resources, identity: Identity, mux_timing: MuxTiming) -> None:
+        """Raises :class:`StartError`."""
+        config, platform, storage = resources.config, resources.platform, resources.storage
+        self.resources: Final = resources
+        self.address: Final = identity.info.client_address
+        self.ready: Final = trio.Event()
+        self.certificates: Final = CertificateNews([], {})
+        self.description: Final = SelfDescription(config, platform.usage)
+        self._has_peers = False
+
+        self.engine: Final = self._new_engine(identity)
+        self.engine.start()
+        founder = take_place(config, identity, storage.directory, self.engine)
+        _check_peer_flag(config, self.engine.cluster)
+        self.waker: Final = _new_waker(config, resources.poller)
+        self.cluster: Final = _new_cluster_access(self.engine, self.waker)
+
+        self.peers: Final = Peers(
+            founder, self.engine, name=config.name, store_id=identity.info.store_id, boot_id=identity.boot_id,
+            node_ids=identity.node_ids, clock=platform.clock, wake=self.waker.wake,
+        )
+        self._has_peers = True
+        self.mux: Final = Mux(
+            config.name, identity.peer_addresses(config), self.peers, platform.random, mux_timing,
+            network=platform.network, poller=resources.poller, credentials=resources.credentials,
+            announces_address=identity.may_have_new_address(self.engine.shard_map),
+        )
+
+        self.limits: Final = _client_limits(config)
+        self.gate: Final = self._new_gate()
+        self.clients: Final = self._new_client_server()
+        self.driver: Final = self._new_driver()
+
+    def _new_engine(self, identity: Identity) -> Engine:
+        config, platform, storage = self.resources.config, self.resources.platform, self.resources.storage
+        engine = Engine(
+            node=identity.info.id, boot_id=identity.boot_id, store=storage.store, clock=platform.clock,
+            random=platform.random, settings=_engine_settings(config, platform.salt),
+            process=self.description, audit=self.resources.audit, state_changed=self._follow,
+            level_raised=partial(_record_level, storage.directory),
+        )
+        engine.counts.traces.are_exported = config.tracing
+        return engine
+
+    def _new_gate(self) -> Gate:
+        engine, database = self.engine, self.resources.storage.database
+        news = ClusterNews(
+            engine.propose, self.waker.wake, lambda: None if engine.cluster is None else engine.timing
+        )
+        return Gate(
+            lambda: NO_ACCESS if engine.cluster is None else engine.cluster.access, news=news,
+            audit=self.resources.audit, credentials=self.resources.credentials,
+            relay_key=b"" if database is None else database.relay_key,
+        )
+
+    def _new_client_server(self) -> ClientServer:
+        engine, database = self.engine, self.resources.storage.database
+        return ClientServer(
+            engine, Door(self.gate, "this node", self.limits), node=engine.node, boot_id=engine.boot_id,
+            wake=self.waker.wake, transfer=self.resources.platform.network, poller=self.resources.poller,
+            is_peer=self.mux.is_peer,
+            refusal=None if database is None else Rollbacks(engine, database.client_is_ahead).refusal,
+        )
+
+    def _new_driver(self) -> Driver:
+        config = self.resources.config
+        spans = span_maker(config, self.resources.platform.clock) if config.tracing else None
+        effects = EffectRunner(self.mux, self.clients, self.peers.names, spans)
+        return Driver(self.engine, self.engine.leaderships, self.waker, effects, self._became_ready)
+
+    def _follow(self, state: ClusterState) -> None:
+        if self._has_peers:  # The engine reports the stored state earlier. Peers.begin makes up for that.
+            self.peers.follow(state)
+
+    def _became_ready(self) -> None:
+        if self.resources.config.owns_process:
+            gc.freeze()  # Again, since a new cluster's replicas did not exist at the start.
+        self.ready.set()
+
+    def proven(self, round_number: int) -> None:
+        """See :meth:`Engine.proven`."""
+        self.engine.proven(round_number)
+        self.waker.wake()
+
+    async def dial_local(self, address: str) -> ByteLink:
+        """Dials for the node's own clients. They have no credentials, so they reach only this node. It
+        forwards their requests to its peers, which trust it."""
+        await trio.lowlevel.checkpoint()
+        if address != self.address:
+            raise ConnectionRefusedError("this node asks the others")
+        return self.clients.connect()
+
+
+def _engine_settings(config: NodeConfig, salt: bytes) -> EngineSettings:
+    settings = replace(config.engine, salt=salt)
+    if config.machines:
+        settings = replace(settings, machines=known_versions())
+    if config.etcd:
+        settings = replace(settings, services=_etcd_services(config))
+    return settings
+
+
+def _etcd_services(config: NodeConfig) -> dict[str, str]:
+    """The addresses of this node's etcd API, for the member lists that all nodes give to clients."""
+    from quorate.shards.frontends.etcd.services.cluster import service_name
+
+    found = {service_name(space): reachable_address(config, address) for address, space in config.etcd}
+    for address, namespace in config.etcd_settings.advertise:
+        found[service_name(namespace)] = address_text(address)
+    return found
+
+
+def _record_level(directory: NodeRecord, level: int) -> None:
+    try:
+        directory.raise_level(level)
+    except OSError as error:
+        raise NodeFailed(f"the cluster's level cannot be recorded: {error.strerror}") from error
+
+
+def _check_peer_flag(config: NodeConfig, state: ClusterState | None) -> None:
+    if config.peer is None and state is not None and len(state.members) > 1:
+        raise StartError(f"--peer is missing: {config.data} belongs to a cluster of several nodes")
+
+
+def _new_waker(config: NodeConfig, poller: Poller) -> Waker:
+    # The driver may block the event loop only if no other task serves calls, as those of gRPC do.
+    may_block = config.owns_process and not config.etcd and config.grpc is None
+    return Waker(poller, DirectWait(poller) if may_block and isinstance(poller, SystemPoller) else None)
+
+
+def _new_cluster_access(engine: Engine, waker: Waker) -> ClusterAccess:
+    return ClusterAccess(
+        engine.node, engine.cluster_view, engine.groups, engine.forwarding.connected_peers,
+        propose=engine.propose, wake=waker.wake,
+    )
+
+
+def _client_limits(config: NodeConfig) -> ClientLimits:
+    """The limits of each endpoint for clients. By default the endpoints share the file descriptors evenly."""
+    files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    available = 1 << 20 if files == resource.RLIM_INFINITY else max(files - DESCRIPTORS_KEPT, files // 4)
+    most = config.clients_max or available // (1 + len(config.etcd) + (config.grpc is not None))
+    usual = most - most // 10
+    return ClientLimits(most, config.clients_per_address or usual, config.clients_per_user or usual)
+
+
+def span_maker(config: NodeConfig, clock: Clock) -> Callable[[Sequence[TracedCall]], object]:
+    """Returns the function that turns traced calls into spans. Raises :class:`StartError`."""
+    try:
+        from quorate.shards.node.spans import ServedSpans  # optional, and slow to load
+
+        return ServedSpans(config.name, clock).make
+    except ImportError as error:
+        if (error.name or "").partition(".")[0] != "opentelemetry":
+            raise
+        raise StartError("--tracing needs OpenTelemetry: pip install 'quorate[telemetry]'") from error
+    except ValueError as error:
+        raise StartError(f"--tracing: {error}") from error

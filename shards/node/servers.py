@@ -1,0 +1,134 @@
+"""Builds the servers of a node's optional endpoints: admin, health, the etcd API and the gRPC API.
+
+Their libraries cost start-up time and memory, so each server is imported only if its flag is given.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from quorate.router.links.network import SYSTEM
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
+from quorate.shards.node.maintenance import follow_files
+from quorate.shards.node.parts import Parts
+from quorate.shards.runtime.process.config import NodeConfig, address_text, credentials_of
+from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.listeners import Endpoint, Server, admin_needs_tls, listening
+
+if TYPE_CHECKING:
+    from quorate.shards.frontends.api.port import GrpcPort
+    from quorate.shards.frontends.etcd.gateway import Gateway
+
+
+class Servers:
+    """The optional servers of one node."""
+
+    def __init__(self, parts: Parts) -> None:
+        config = parts.resources.config
+        grpc = None if config.grpc is None else _grpc_api(parts)
+        self.measured: Final = _measured(parts, grpc)
+        self.by_endpoint: Final = dict(_http_servers(parts, self.measured))
+        self.gateways: Final[list[Gateway]] = []
+        for address, namespace in config.etcd:
+            gateway = _etcd_api(parts, self.measured, namespace)
+            self.gateways.append(gateway)
+            self.by_endpoint[Endpoint("--etcd", address)] = gateway
+            self.measured.etcd[address_text(address)] = gateway  # A gateway reads ``measured``, too.
+        self.grpc_ports: Final = [gateway.port for gateway in self.gateways]
+        """The HTTP/2 servers below both APIs. A node that stops lets them finish their calls."""
+        if grpc is not None:
+            self.by_endpoint[Endpoint("--grpc", config.grpc)] = grpc
+            self.grpc_ports.append(grpc.port)
+
+
+def import_servers(config: NodeConfig) -> None:
+    """Imports the modules that :class:`Servers` will need."""
+    for is_needed, module in (
+        (config.etcd, "etcd.gateway"), (config.grpc, "api.port"),
+        (config.admin or config.health, "monitoring.http_port"),
+    ):
+        if is_needed:
+            import_module(f"quorate.shards.frontends.{module}")
+
+
+def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
+    config = parts.resources.config
+    return MeasuredNode(
+        name=config.name, data=config.data, engine=parts.engine, clients=parts.clients, peers=parts.mux,
+        cluster=parts.cluster, audit=parts.resources.audit, certificates=parts.certificates, etcd={},
+        grpc=None if grpc is None else grpc.counts, database=parts.resources.storage.database,
+        siblings=config.siblings,
+    )
+
+
+def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, Server]]:
+    config = parts.resources.config
+    if config.admin is None and config.health is None:
+        return
+    from quorate.shards.frontends.monitoring.dashboard.console import Console
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+
+    names = config.name, config.advertise[0], config.cluster[config.name][0]
+    if config.admin is not None:
+        admin = HttpPort(
+            node, host_names(*names, config.admin[0]), parts.gate,
+            needs_tls=admin_needs_tls(config, config.admin),
+            console=Console(node, parts.address, parts.clients.connect),
+        )
+        yield Endpoint("--admin", config.admin), admin
+    if config.health is not None:
+        # Never TLS: it only tells whether the node serves, to probes that have no certificate.
+        health = HttpPort(node, host_names(*names, config.health[0]), only_health=True)
+        yield Endpoint("--health", config.health), health
+
+
+def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
+    from quorate.shards.frontends.etcd.gateway import Gateway
+
+    resources = parts.resources
+    return Gateway(
+        node, parts.address, namespace, parts.clients.connect, random=resources.platform.random,
+        poller=resources.poller, soon=parts.waker.soon, settings=resources.config.etcd_settings,
+        door=Door(parts.gate, "the port for etcd", parts.limits),
+    )
+
+
+def _grpc_api(parts: Parts) -> GrpcPort:
+    from quorate.shards.frontends.api.port import GrpcPort
+
+    return GrpcPort(
+        parts.engine, parts.address, parts.ready, parts.clients.connect, poller=parts.resources.poller,
+        door=Door(parts.gate, "the port for gRPC", parts.limits),
+        follows_standby=parts.resources.storage.database is not None,
+    )
+
+
+async def serve_standby_http(config: NodeConfig, standby: OnDatabase) -> None:
+    """Serves ``--admin`` and ``--health`` for a process whose node does not run, until cancelled."""
+    if config.admin is None and config.health is None:
+        return
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+
+    admin, health = Endpoint("--admin", config.admin), Endpoint("--health", config.health)
+    async with listening((admin, health), SYSTEM) as listeners, trio.open_nursery() as nursery:
+        if config.admin is not None:
+            credentials = credentials_of(config) if admin_needs_tls(config, config.admin) else None
+            hosts = host_names(config.advertise[0], config.admin[0])
+            gate = Gate(credentials=credentials)
+            server = HttpPort(None, hosts, gate, needs_tls=credentials is not None, standby=standby)
+            nursery.start_soon(server.run, listeners[admin])
+            if credentials is not None:
+                news = CertificateNews([], {})
+                follow = partial(follow_files, credentials, config.advertise[:1], (gate,), news)
+                nursery.start_soon(keep_running, "reading the certificates", follow)
+        if config.health is not None:
+            hosts = host_names(config.advertise[0], config.health[0])
+            server = HttpPort(None, hosts, only_health=True, standby=standby)
+            nursery.start_soon(server.run, listeners[health])

@@ -1,0 +1,111 @@
+"""The endpoints of a node: where it listens, and how others reach it there."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any, NamedTuple, Protocol
+
+import trio
+
+from quorate.router.addresses import numeric_address
+from quorate.router.links.network import Network
+from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text
+from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+
+Listeners = Sequence[trio.abc.Listener[Any]]
+"""The sockets of one endpoint. A host name may resolve to several addresses."""
+
+
+class Endpoint(NamedTuple):
+    """An address, and the flag that sets it. The address is None if the node does not listen there."""
+
+    flag: str
+    address: Address | None
+
+
+class Server(Protocol):
+    """Speaks the protocol of one endpoint."""
+
+    async def run(self, listeners: Listeners) -> None:
+        """Serves until cancelled. Closes ``listeners``."""
+
+
+def endpoints_of(config: NodeConfig) -> list[Endpoint]:
+    """All endpoints of a node, in the order in which it opens them."""
+    return [
+        Endpoint("--listen", config.listen),
+        Endpoint("--peer", config.peer),
+        Endpoint("--admin", config.admin),
+        Endpoint("--health", config.health),
+        *(Endpoint("--etcd", address) for address, _ in config.etcd),
+        Endpoint("--grpc", config.grpc),
+    ]
+
+
+@asynccontextmanager
+async def listening(
+    endpoints: Iterable[Endpoint], network: Network
+) -> AsyncIterator[Mapping[Endpoint, Listeners]]:
+    """Listens at the endpoints during the block. Raises :class:`StartError`."""
+    opened: dict[Endpoint, Listeners] = {}
+    close_copies = partial(_close_copies, opened)
+    close_in_children(close_copies)
+    try:
+        for endpoint in endpoints:
+            opened[endpoint] = await _listen(endpoint, network)
+        yield opened
+    finally:
+        keep_in_children(close_copies)
+        with trio.CancelScope(shield=True):
+            for listeners in opened.values():
+                for listener in listeners:
+                    await listener.aclose()
+
+
+async def check_ports(config: NodeConfig, network: Network) -> None:
+    """Raises :class:`StartError` unless the node could listen at all its endpoints now."""
+    async with listening(endpoints_of(config), network):
+        pass
+
+
+async def _listen(endpoint: Endpoint, network: Network) -> Listeners:
+    flag, address = endpoint
+    if address is None:
+        return []
+    try:
+        return await network.listen(*address)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        remedy = f"; choose another port with {flag}" if error.errno == errno.EADDRINUSE else ""
+        raise StartError(f"cannot listen at {flag} {address_text(address)}: {reason}{remedy}") from error
+
+
+def _close_copies(opened: Mapping[Endpoint, Listeners]) -> None:
+    """Closes the listeners in a forked child. Otherwise the ports would stay in use while the child runs."""
+    for listeners in opened.values():
+        for listener in listeners:
+            if isinstance(listener, trio.SocketListener):
+                os.close(listener.socket.detach())
+
+
+def is_wildcard(host: str) -> bool:
+    """Whether ``host`` stands for all interfaces, as ``0.0.0.0`` does."""
+    number = numeric_address(host)
+    return number is not None and number.is_unspecified
+
+
+def reachable_address(config: NodeConfig, address: Address) -> str:
+    """The ``HOST:PORT`` at which other hosts reach an endpoint. The advertised host replaces a wildcard."""
+    host, port = address
+    return address_text((config.advertise[0] if is_wildcard(host) else host, port))
+
+
+def admin_needs_tls(config: NodeConfig, admin: Address) -> bool:
+    """Whether the admin endpoint serves HTTPS. It never does on a loopback address."""
+    number = numeric_address(admin[0])
+    is_local = admin[0] == "localhost" if number is None else number.is_loopback
+    return config.tls is not None and not is_local and not config.allows_plaintext
