@@ -63,26 +63,11 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
         return Answer(row, "\t".join(map(show, row.values())))
 
     columns = tuple(shown((None, None)))
-    bounds = """
-
-    Parameters
-    ----------
-    start
-        Begin at this key.
-    end
-        Stop before this key.
-    prefix
-        Only keys that begin with this."""
-    count.__doc__ = f"Print the number of {things} of a range, or of those with a prefix.{bounds}"
+    items.__doc__ = f"List {things} in order."
+    count.__doc__ = f"Print the number of {things} of a range, or of those with a prefix."
     remove_range.__doc__ = f"""Remove the {things} of a range, or those with a prefix, and print their number.
 
-    They are removed one by one, or in parts. Exit code 3: there are none.{bounds}"""
-    items.__doc__ = f"""List {things} in order.{bounds}
-    limit
-        Print at most this many.
-    reverse
-        Begin with the last one.
-    """
+    They are removed one by one, or in parts. Exit code 3: there are none."""
     pop_first.__doc__ = f"Remove the first of the {things}, and print it.\n\nExit code 3: there is none."
     pop_last.__doc__ = f"Remove the last of the {things}, and print it.\n\nExit code 3: there is none."
     commands.query(items)

@@ -8,16 +8,20 @@
         return shown(counter, await counter.add(number))
 
 This declares ``quorate counter add NAME [NUMBER]`` with the options that all commands have. The command
-checks its name, keys and values, connects, opens the handle, calls the function within the time limit, and
+checks its name, keys and values, connects, opens the handle, calls the function within the timeout, and
 prints the result. None means "not found": nothing is printed, and the exit code is 3.
+
+A docstring's ``Parameters`` section is the help for the arguments. It may leave out those that ``_HELPS`` or
+the type's ``helps=`` describe.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass, replace
+from functools import wraps
 from inspect import Parameter as Declared
 from inspect import Signature, cleandoc, signature
 from typing import (
@@ -33,7 +37,7 @@ from typing import (
     get_type_hints,
 )
 
-from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, ValueKind
+from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, Revision, ValueKind
 from quorate.ops.cli.common import NAMING, CommonOptions, Naming, changing, following, reading, waiting
 from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
 from quorate.ops.cli.output import Answer, Format, Result, tell_position, write_one, write_result
@@ -48,7 +52,7 @@ from quorate.router.client.client import Client
 H = TypeVar("H", bound=Handle)
 P = ParamSpec("P")
 Outcome = Result | int | None
-"""What a command prints, or an exit code, or None for "not found"."""
+"""The result that a command prints, or an exit code, or None for "not found"."""
 Body = Callable[Concatenate[H, P], Awaitable[Outcome]]
 Reach = Callable[[CommonOptions], AbstractAsyncContextManager[Client]]
 
@@ -87,7 +91,22 @@ _MEANT: Final = (
 )
 """Options that a command has if one of its arguments has one of these meanings."""
 _COMMON: Final = Option("common", Naming, NAMING, "")
-
+_HELPS: Final = {
+    "key": "The key.",
+    "value": "JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.",
+    "ttl": "Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.",
+    "if_absent": "Only if the key does not exist.",
+    "if_revision": "Only if the entry has this revision.",
+    "if_value": "Only if the key has this value.",
+    "start": "Begin at this key.",
+    "end": "Stop before this key.",
+    "prefix": "Only keys that begin with this.",
+    "revision": "As it was at this revision.",
+    "limit": "Print at most this many.",
+    "reverse": "Begin with the last one.",
+    "command": "The command to run, after --.",
+}
+"""The default help for parameters that many types share."""
 
 SPREAD: Final = (
     Option("partitions", Positive | None, None,
@@ -102,11 +121,13 @@ class Commands(Generic[H]):
     """The commands of one type of primitive, declared with its decorators; ``app`` is the group.
 
     ``noun`` names the type in help texts. ``opening`` are options for creating a primitive, such as a queue's
-    capacity; they are passed to the handle's opener.
+    capacity; they are passed to the handle's opener. ``helps`` is the default help for parameters that
+    several of the type's commands share.
     """
 
     def __init__(
-        self, handle: type[H], *, noun: str | None = None, opening: tuple[Option, ...] = ()
+        self, handle: type[H], *, noun: str | None = None, opening: tuple[Option, ...] = (),
+        helps: Mapping[str, str] | None = None,
     ) -> None:
         self.type: Final = handle.NAME
         self.noun: Final = noun or handle.NAME.replace("_", " ")
@@ -114,44 +135,65 @@ class Commands(Generic[H]):
         group = handle.NAME.replace("_", "-") if found is None else found.commands
         self.app: Final = App(group, help="" if found is None else found.summary)
         self.opening: Final = opening
+        self._helps: Final = {**_HELPS, **(helps or {})}
 
     def query(self, body: Body[H, P]) -> Body[H, P]:
         """Declares a command that only reads."""
-        return self._add(body, reading, (_READ, _SHOW_POSITION), f"The {self.noun}'s name.")
+        return self._add(body, reading, (_READ, _SHOW_POSITION), creates=False)
 
     def change(self, body: Body[H, P]) -> Body[H, P]:
         """Declares a command that writes."""
-        text = f"The {self.noun}'s name; it is created if it does not exist."
-        return self._add(body, changing, (_SHOW_POSITION,), text)
+        return self._add(body, changing, (_SHOW_POSITION,), creates=True)
 
     def create(self, body: Body[H, P]) -> Body[H, P]:
         """Declares a command that writes, with the options for creating the primitive."""
-        text = f"The {self.noun}'s name; it is created if it does not exist."
-        return self._add(body, changing, (*self.opening, _SHOW_POSITION), text)
+        return self._add(body, changing, (*self.opening, _SHOW_POSITION), creates=True)
 
     def wait(self, body: Body[H, P]) -> Body[H, P]:
-        """Declares a command that waits. Only ``--timeout`` limits it; at the limit it is cancelled and
+        """Declares a command that waits. Only ``--timeout`` limits it; it is then cancelled and
         withdraws its request."""
-        return self._add(body, waiting, (), f"The {self.noun}'s name.")
+        return self._add(body, waiting, (), creates=False)
 
     def create_and_wait(self, body: Body[H, P]) -> Body[H, P]:
         """Like :meth:`wait`, with the options for creating the primitive."""
-        text = f"The {self.noun}'s name; it is created if it does not exist."
-        return self._add(body, waiting, self.opening, text)
+        return self._add(body, waiting, self.opening, creates=True)
 
     def follow(self, body: Body[H, P]) -> Body[H, P]:
         """Declares a command that runs until interrupted and prints by itself. It gets the common options if
         it declares ``common``."""
-        return self._add(body, following, (), f"The {self.noun}'s name.")
+        return self._add(body, following, (), creates=False)
 
-    def _add(
-        self, body: Body[H, P], reach: Reach, more: tuple[Option, ...], text: str
-    ) -> Body[H, P]:
+    def job(self, body: Callable[P, int]) -> Callable[P, int]:
+        """Declares a command that runs a program while it holds something, such as ``lock run``.
+
+        It connects in a child process, so ``body`` gets the full name instead of a handle. Its parameters are
+        ``name``, other required arguments, ``*command``, its options and ``common``.
+        """
+        required = [key for key, one in signature(body).parameters.items() if one.kind is one.POSITIONAL_ONLY]
+        untyped: Callable[..., int] = body
+
+        @wraps(body)
+        def run(name: str, /, *given: str, common: Naming, **named: Any) -> int:
+            name = common.full_name(name)
+            if len(given) < len(required):
+                usage = f"quorate {self.app.name} {body.__name__} {' '.join(required).upper()} -- COMMAND ..."
+                raise UsageError(f"COMMAND is missing; usage: {usage}")
+            return untyped(name, *given, common=common, **named)
+
+        run.__doc__ = _documented(body.__doc__ or "", self._default_helps(creates=True))
+        self.app.command(run)
+        return body
+
+    def _add(self, body: Body[H, P], reach: Reach, more: tuple[Option, ...], *, creates: bool) -> Body[H, P]:
         def make() -> Callable[..., Awaitable[int]]:
-            return TypedCommand(self, body, reach, more).function(text)
+            return TypedCommand(self, body, reach, more).function(self._default_helps(creates=creates))
 
         self.app.command(Lazily(make, body.__name__, body.__doc__))
         return body
+
+    def _default_helps(self, *, creates: bool) -> dict[str, str]:
+        created = "; it is created if it does not exist" if creates else ""
+        return {**self._helps, "name": f"The {self.noun}'s name{created}."}
 
 
 def _write_change(format: Format, answer: Answer) -> int:
@@ -172,7 +214,7 @@ class Parsed(NamedTuple):
     open_handle: Callable[[Client], Handle]
     call: Callable[[Handle], Awaitable[Outcome]]
     options: dict[str, Any]
-    """Those that the command has without declaring them."""
+    """The values of the options that the command has without declaring them."""
 
 
 class TypedCommand:
@@ -250,8 +292,8 @@ class TypedCommand:
         if not extra.get("text") and sum(is_input(text) for text in texts) > 1:
             raise UsageError("only one value can be read from standard input")
 
-    def function(self, text: str) -> Callable[..., Awaitable[int]]:
-        """The command's function, with a signature and a docstring; ``text`` is the help for the name."""
+    def function(self, default_helps: dict[str, str]) -> Callable[..., Awaitable[int]]:
+        """Returns the command's function, with the signature and the docstring that the parser reads."""
 
         async def run(name: str, /, *given: Any, **named: Any) -> int:
             return await self.run(name, given, named)
@@ -261,7 +303,7 @@ class TypedCommand:
             for option in self.options
         ]
         parameters = [Declared("name", Declared.POSITIONAL_ONLY, annotation=str), *self.shown, *added]
-        helps = [("name", text), *((option.name, option.help) for option in self.options)]
+        helps = default_helps | {option.name: option.help for option in self.options}
         run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
         run.__annotations__ = {one.name: one.annotation for one in parameters}
         run.__doc__ = _documented(self._body.__doc__ or "", helps)
@@ -348,12 +390,11 @@ def _parsed(meaning: Meaning, text: str, extra: dict[str, Any]) -> Any:
     return parse_value(text, as_text=extra["text"], value_as=extra["value_as"])
 
 
-def _documented(doc: str, helps: list[tuple[str, str]]) -> str:
-    """``doc`` with the added arguments in its section of parameters."""
-    text = cleandoc(doc)
-    if "\nParameters\n" not in text:
-        text += "\n\nParameters\n----------"
-    return text + "".join(f"\n{name}\n    {help}" for name, help in helps if help)
+def _documented(doc: str, helps: dict[str, str]) -> str:
+    """Adds ``helps`` to the parameters of ``doc``. They come first, so that its own descriptions win."""
+    heading = "\n\nParameters\n----------"
+    text, _, own = cleandoc(doc).partition(heading)
+    return text + heading + "".join(f"\n{name}\n    {help}" for name, help in helps.items() if help) + own
 
 
 def declare_size(commands: Commands[Any], things: str) -> None:
@@ -377,3 +418,19 @@ def declare_contents(commands: Commands[Any], things: str) -> None:
     clear.__doc__ = f"Remove all {things}."
     declare_size(commands, things)
     commands.change(clear)
+
+
+def declare_compact(commands: Commands[Any]) -> None:
+    """Adds the command ``compact`` to a key space."""
+
+    @commands.change
+    async def compact(entries: Any, revision: Revision, /) -> Answer:
+        """Free what only earlier revisions show. They can no longer be read.
+
+        Parameters
+        ----------
+        revision
+            The oldest revision that can be read from now on.
+        """
+        await entries.compact(revision)
+        return Answer({"name": entries.name, "oldest": revision})

@@ -20,7 +20,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import CONDITION, Failure, UsageError, one_line
+from quorate.ops.cli.exits import CONDITION, Failure, one_line
 from quorate.ops.cli.output import Answer
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
 from quorate.ops.jobs.child import GRACE_S
@@ -37,7 +37,7 @@ commands: Final = Commands(Barrier, opening=(_PARTIES,))
 app: Final = commands.app
 
 
-@app.command
+@commands.job
 def run(
     name: str, /, *command: CommandLine, parties: Positive | None = None,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
@@ -55,10 +55,6 @@ def run(
 
     Parameters
     ----------
-    name
-        The barrier's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     parties
         Number of parties, 2 by default, if this command creates the barrier; an existing one must have as
         many.
@@ -67,9 +63,6 @@ def run(
     grace
         Time from TERM to KILL if the session is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate barrier run NAME -- COMMAND ...")
 
     async def ask(client: Client) -> Round:
         with usage_errors():

@@ -24,7 +24,6 @@ from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, KeyArgument, Positive, Seconds, ValueArgument
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Answer, Column, Row, Rows, first
 from quorate.ops.cli.values import parse_value
 from quorate.ops.cli.values import show as shown
@@ -35,13 +34,13 @@ from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
 from quorate.primitives.types.group.handle import Group, Member, Reply
 from quorate.router.client.client import Client
 
-commands: Final = Commands(Group, noun="group")
+commands: Final = Commands(Group, noun="group", helps={"id": "The member's id."})
 app: Final = commands.app
 
 _COLUMNS: Final = ("id", "metadata", Column("session"), "lost")
 
 
-@app.command
+@commands.job
 def join(
     name: str, id: str, /, *command: CommandLine, metadata: str | None = None, text: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S, stay: Seconds | None = None, grace: Seconds = GRACE_S,
@@ -61,12 +60,6 @@ def join(
 
     Parameters
     ----------
-    name
-        The group's name; it is created if it does not exist.
-    id
-        The member's id.
-    command
-        The command to run, after --.
     metadata
         Text or JSON that all clients see. Default: null.
     text
@@ -78,9 +71,6 @@ def join(
     grace
         Time from TERM to KILL if the membership is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate client-group join NAME ID -- COMMAND ...")
     value = None if metadata is None else parse_value(metadata, as_text=text)
 
     @asynccontextmanager
@@ -95,13 +85,7 @@ def join(
 
 @commands.query
 async def members(group: Group, /, *, limit: Positive | None = None) -> Rows:
-    """List the members of a group.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List the members of a group."""
     return Rows(_COLUMNS, (_row(member) async for member in first(group.members(), limit)))
 
 
@@ -110,11 +94,6 @@ async def show(group: Group, id: KeyArgument, /) -> Answer | None:
     """Print a member.
 
     Exit code 3: there is no member with that id.
-
-    Parameters
-    ----------
-    id
-        The member's id.
     """
     member = await group.member(id)
     return None if member is None else Answer({"name": group.name, **_row(member)}, parts=True)
@@ -125,11 +104,6 @@ async def forget(group: Group, id: KeyArgument, /) -> Answer | None:
     """Remove a lost member before its time is over.
 
     Exit code 3: the member is present, or there is none with that id.
-
-    Parameters
-    ----------
-    id
-        The member's id.
     """
     return Answer({"name": group.name, "id": id, "forgotten": True}) if await group.forget(id) else None
 
@@ -139,13 +113,6 @@ async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer
     """Send a message to a member, wait until it is acknowledged, and print the reply.
 
     Exit code 3: there is no such member, or it left before. Exit code 4: the time limit passed.
-
-    Parameters
-    ----------
-    id
-        The member's id.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     """
     reply = await group.send(id, value)
     return None if reply is None else Answer(_reply(reply), shown(reply.value))
@@ -156,11 +123,6 @@ async def send_any(group: Group, value: ValueArgument, /) -> Answer:
     """Send a message to any one member, wait until it is acknowledged, and print the member and its reply.
 
     Exit code 4: the time limit passed.
-
-    Parameters
-    ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     """
     reply = await group.send_any(value)
     return Answer(_reply(reply), f"{shown(reply.id)}  {shown(reply.value)}")
@@ -171,11 +133,6 @@ async def send_all(group: Group, value: ValueArgument, /) -> Rows:
     """Send a message to all members, wait until each has acknowledged it or left, and print the replies.
 
     Exit code 4: the time limit passed.
-
-    Parameters
-    ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     """
     return Rows(("id", "reply"), [_reply(reply) for reply in await group.send_all(value)])
 

@@ -34,13 +34,7 @@ app: Final = commands.app
 
 @commands.query
 async def get(numbers: CounterMap, key: KeyArgument, /) -> Answer:
-    """Print the number of a key; one without an entry is 0.
-
-    Parameters
-    ----------
-    key
-        The key.
-    """
+    """Print the number of a key; one without an entry is 0."""
     return _shown(key, await numbers.get(key))
 
 
@@ -50,8 +44,6 @@ async def add(numbers: CounterMap, key: KeyArgument, number: Whole = 1, /) -> An
 
     Parameters
     ----------
-    key
-        The key.
     number
         The number to add, 1 by default; it may be negative.
     """
@@ -64,8 +56,6 @@ async def set_(numbers: CounterMap, key: KeyArgument, number: Whole, /) -> Answe
 
     Parameters
     ----------
-    key
-        The key.
     number
         The new number.
     """
@@ -81,8 +71,6 @@ async def discard(numbers: CounterMap, key: KeyArgument, number: Positive = 1, /
 
     Parameters
     ----------
-    key
-        The key.
     number
         The most to subtract, 1 by default.
     """
@@ -95,11 +83,6 @@ async def remove(numbers: CounterMap, key: KeyArgument, /) -> Answer | None:
     """Remove a key, and print its number.
 
     Exit code 3: the key does not exist.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     number = await numbers.remove(key)
     return None if number is None else _shown(key, number)
@@ -118,8 +101,6 @@ async def items(numbers: CounterMap, /, *, limit: Positive | None = None, ascend
 
     Parameters
     ----------
-    limit
-        Print at most this many.
     ascending
         The lowest number first.
     """

@@ -28,7 +28,6 @@ from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming
-from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Answer, Live, Row
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import parse_value, show
@@ -43,7 +42,7 @@ commands: Final = Commands(Election)
 app: Final = commands.app
 
 
-@app.command
+@commands.job
 def run(
     name: str, /, *command: CommandLine, data: str | None = None, text: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
@@ -61,10 +60,6 @@ def run(
 
     Parameters
     ----------
-    name
-        The election's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     data
         Text or JSON that others see while this candidate leads. Default: the host's name.
     text
@@ -74,9 +69,6 @@ def run(
     grace
         Time from TERM to KILL if the leadership is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate election run NAME -- COMMAND ...")
     brought = socket.gethostname() if data is None else parse_value(data, as_text=text)
 
     @asynccontextmanager

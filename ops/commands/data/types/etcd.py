@@ -31,12 +31,12 @@ from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Live, Row, Rows, met
 from quorate.ops.cli.tables import printable
 from quorate.ops.commands.data.following import follow
-from quorate.ops.commands.data.typed import Commands
+from quorate.ops.commands.data.typed import Commands, declare_compact
 from quorate.primitives.handles.watching import Watch
 from quorate.primitives.types.etcd.handle import Etcd, EtcdEntry
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN
 
-commands: Final = Commands(Etcd, noun="key space")
+commands: Final = Commands(Etcd, noun="key space", helps={"lease": "Its id."})
 app: Final = commands.app
 
 _COLUMNS: Final = ("key", "value", "mod_revision")
@@ -86,8 +86,6 @@ async def put(
 
     Parameters
     ----------
-    key
-        The key.
     value
         The value, as it is.
     lease
@@ -116,8 +114,6 @@ async def get(
         The key; with --prefix what keys begin with, which may be empty.
     prefix
         List all entries whose keys begin with the key.
-    revision
-        As it was at this revision.
     limit
         With --prefix: print at most this many.
     """
@@ -132,15 +128,7 @@ async def get(
 async def size(
     entries: Etcd, /, *, prefix: Annotated[str, FILLED] | None = None, revision: Revision | None = None
 ) -> Answer:
-    """Print the number of entries.
-
-    Parameters
-    ----------
-    prefix
-        Only keys that begin with this.
-    revision
-        As it was at this revision.
-    """
+    """Print the number of entries."""
     count = await entries.size(prefix=prefix, revision=revision)
     return Answer({"name": entries.name, "size": count}, str(count))
 
@@ -224,11 +212,6 @@ async def renew(entries: Etcd, lease: Lease, /) -> Answer:
     """Start the time to live of a lease again.
 
     Exit code 3: the lease has ended.
-
-    Parameters
-    ----------
-    lease
-        Its id.
     """
     return met({"lease": _lease_id(lease)}, await entries.renew(lease), as_="renewed", otherwise=NOT_FOUND)
 
@@ -238,11 +221,6 @@ async def revoke(entries: Etcd, lease: Lease, /) -> Answer:
     """End a lease, and remove its entries.
 
     Exit code 3: the lease has ended.
-
-    Parameters
-    ----------
-    lease
-        Its id.
     """
     return met({"lease": _lease_id(lease)}, await entries.revoke(lease), as_="revoked", otherwise=NOT_FOUND)
 
@@ -264,17 +242,7 @@ async def leases(entries: Etcd) -> Rows:
 # --- History ----------------------------------------------------------------------------------------------
 
 
-@commands.change
-async def compact(entries: Etcd, revision: Revision, /) -> Answer:
-    """Free what only earlier revisions show. They can no longer be read.
-
-    Parameters
-    ----------
-    revision
-        The oldest revision that can be read from now on.
-    """
-    await entries.compact(revision)
-    return Answer({"name": entries.name, "oldest": revision})
+declare_compact(commands)
 
 
 @commands.query

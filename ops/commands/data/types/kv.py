@@ -49,10 +49,10 @@ from quorate.ops.cli.output import Answer, Row, Rows, met
 from quorate.ops.cli.values import parse_value, parse_whole, show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.sorting import check_removal, rows_of
-from quorate.ops.commands.data.typed import Commands
+from quorate.ops.commands.data.typed import Commands, declare_compact
 from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Kv, KvEntry, KvPage, Put, Remove
 
-commands: Final = Commands(Kv, noun="key space")
+commands: Final = Commands(Kv, noun="key space", helps={"lease": "Its number."})
 app: Final = commands.app
 
 _COLUMNS: Final = ("key", "value", "revision")
@@ -80,16 +80,8 @@ async def put(
 
     Parameters
     ----------
-    key
-        The key.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     lease
         Remove the entry when this lease ends; see the command grant.
-    if_absent
-        Only if the key does not exist.
-    if_revision
-        Only if the entry has this revision.
     """
     if if_absent:
         return met({"key": key}, await entries.put_if_absent(key, value, lease=lease))
@@ -104,13 +96,6 @@ async def get(entries: Kv, key: KeyArgument, /, *, revision: Revision | None = N
     """Print the value of a key.
 
     -w json also prints its revisions and its lease. Exit code 3: the key does not exist.
-
-    Parameters
-    ----------
-    key
-        The key.
-    revision
-        As it was at this revision.
     """
     entry = await entries.entry(key, revision=revision)
     return None if entry is None else Answer(_parts(key, entry), show(entry.value))
@@ -126,18 +111,8 @@ async def items(
 
     Parameters
     ----------
-    start
-        Begin at this key.
-    end
-        Stop before this key.
-    prefix
-        Only keys that begin with this.
     revision
         As they were at this revision.
-    limit
-        Print at most this many.
-    reverse
-        Begin with the last one.
     """
     pages = entries.pages(
         start, end, prefix=_prefix(prefix), revision=revision, limit=limit, reverse=reverse
@@ -149,15 +124,7 @@ async def items(
 async def size(
     entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None
 ) -> Answer:
-    """Print the number of entries.
-
-    Parameters
-    ----------
-    prefix
-        Only keys that begin with this.
-    revision
-        As it was at this revision.
-    """
+    """Print the number of entries."""
     count = await entries.size(prefix=_prefix(prefix), revision=revision)
     return Answer({"name": entries.name, "size": count}, str(count))
 
@@ -169,18 +136,10 @@ async def remove(
     """Remove a key.
 
     Exit code 3: the key does not exist. 4: it has another revision.
-
-    Parameters
-    ----------
-    key
-        The key.
-    if_revision
-        Only if the entry has this revision.
     """
     removed = await entries.remove(key, revision=if_revision)
     there = not removed and if_revision is not None and await entries.contains(key)
-    code = DONE if removed else CONDITION if there else NOT_FOUND
-    return Answer({"key": key, "removed": removed}, code=code)
+    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if there else NOT_FOUND)
 
 
 @commands.change
@@ -191,15 +150,6 @@ async def remove_range(
     """Remove all entries of a range, or those with a prefix, at once.
 
     Exit code 3: there are none.
-
-    Parameters
-    ----------
-    start
-        Begin at this key.
-    end
-        Stop before this key.
-    prefix
-        Only keys that begin with this.
     """
     check_removal(start, end, prefix)
     removed = await entries.remove_range(start, end, prefix=_prefix(prefix))
@@ -316,11 +266,6 @@ async def renew(entries: Kv, lease: Positive, /) -> Answer:
     """Start the time to live of a lease again.
 
     Exit code 3: the lease has ended.
-
-    Parameters
-    ----------
-    lease
-        Its number.
     """
     return met({"lease": lease}, await entries.lease(lease).renew(), as_="renewed", otherwise=NOT_FOUND)
 
@@ -330,11 +275,6 @@ async def revoke(entries: Kv, lease: Positive, /) -> Answer:
     """End a lease, and remove its entries.
 
     Exit code 3: the lease has ended.
-
-    Parameters
-    ----------
-    lease
-        Its number.
     """
     return met({"lease": lease}, await entries.lease(lease).revoke(), as_="revoked", otherwise=NOT_FOUND)
 
@@ -357,30 +297,14 @@ async def leases(entries: Kv) -> Rows:
 
 @commands.query
 async def lease_keys(entries: Kv, lease: Positive, /) -> Rows:
-    """List the keys of the entries that a lease removes when it ends.
-
-    Parameters
-    ----------
-    lease
-        Its number.
-    """
+    """List the keys of the entries that a lease removes when it ends."""
     return Rows(("key",), ({"key": key} async for key in entries.lease(lease).keys()))  # noqa: SIM118  # no dict
 
 
 # --- History ----------------------------------------------------------------------------------------------
 
 
-@commands.change
-async def compact(entries: Kv, revision: Revision, /) -> Answer:
-    """Free what only earlier revisions show. They can no longer be read.
-
-    Parameters
-    ----------
-    revision
-        The oldest revision that can be read from now on.
-    """
-    await entries.compact(revision)
-    return Answer({"name": entries.name, "oldest": revision})
+declare_compact(commands)
 
 
 @commands.query

@@ -35,7 +35,7 @@ from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.list.handle import List
 
-commands: Final = Commands(List)
+commands: Final = Commands(List, helps={"index": "0 is the first element, -1 the last."})
 app: Final = commands.app
 
 
@@ -45,8 +45,6 @@ async def append(elements: List, value: ValueArgument, /, *more: ValueArgument) 
 
     Parameters
     ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     more
         More elements.
     """
@@ -74,11 +72,6 @@ async def get(elements: List, index: Whole, /) -> Answer:
     """Print the element at an index.
 
     Exit code 3: there is no such index.
-
-    Parameters
-    ----------
-    index
-        0 is the first element, -1 the last.
     """
     value = await elements.get(index)
     return Answer({"index": index, "value": value}, show(value))
@@ -92,8 +85,6 @@ async def set_(elements: List, index: Whole, value: ValueArgument, /) -> Answer:
 
     Parameters
     ----------
-    index
-        0 is the first element, -1 the last.
     value
         The new element: JSON if it parses as JSON, else text.
     """
@@ -120,11 +111,6 @@ async def pop(elements: List, index: Whole = -1, /) -> Answer:
     """Remove the last element, or the one at an index, and print it.
 
     Exit code 3: there is none.
-
-    Parameters
-    ----------
-    index
-        0 is the first element, -1 the last.
     """
     value = await elements.pop(index)
     return Answer({"name": elements.name, "value": value}, show(value))
@@ -147,13 +133,7 @@ async def index(elements: List, value: ValueArgument, /) -> Answer | None:
 
 @commands.query
 async def items(elements: List, /, *, limit: Positive | None = None) -> Rows:
-    """List all elements in order.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List all elements in order."""
     return Rows(("value",), ({"value": one} async for one in first(elements.slice(), limit)))
 
 

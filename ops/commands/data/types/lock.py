@@ -68,7 +68,6 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Seconds
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Answer
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.typed import Commands
@@ -83,7 +82,7 @@ commands: Final = Commands(Lock)
 app: Final = commands.app
 
 
-@app.command
+@commands.job
 def run(
     name: str, /, *command: CommandLine,
     also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
@@ -103,10 +102,6 @@ def run(
 
     Parameters
     ----------
-    name
-        The lock's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     also
         Another lock to hold at the same time; may be given several times. COMMAND runs when all are
         acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If one is lost, all are
@@ -120,9 +115,6 @@ def run(
     grace
         Time from TERM to KILL if the lock is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate lock run NAME -- COMMAND ...")
     names = (name, *map(common.full_name, also))
     job = Job()
 

@@ -25,8 +25,9 @@ $ quorate log consume orders billing --count 1
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator
-from typing import Any, Final
+from collections.abc import AsyncGenerator
+from dataclasses import asdict
+from typing import Final
 
 import trio
 
@@ -40,7 +41,7 @@ from quorate.ops.commands.data.following import declare_watch, until_ended
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.log.handle import EntriesMissed, Log
 
-commands: Final = Commands(Log)
+commands: Final = Commands(Log, helps={"consumer": "The consumer's name."})
 app: Final = commands.app
 
 
@@ -50,8 +51,6 @@ async def append(log: Log, value: ValueArgument, /, *more: ValueArgument) -> Ans
 
     Parameters
     ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     more
         More entries.
     """
@@ -67,23 +66,15 @@ async def items(log: Log, /, *, start: Whole = 0, limit: Positive | None = None)
     ----------
     start
         Begin at this index.
-    limit
-        Print at most this many.
     """
-    return Rows(("index", "value"), _rows(first(log.read(start), limit)))
-
-
-async def _rows(found: AsyncIterator[Any]) -> AsyncIterator[dict[str, Any]]:
-    async for entry in found:
-        yield {"index": entry.index, "value": entry.value}
+    rows = ({"index": entry.index, "value": entry.value} async for entry in first(log.read(start), limit))
+    return Rows(("index", "value"), rows)
 
 
 @commands.query
 async def info(log: Log) -> Answer:
     """Print where a log begins and ends, its size and its limits."""
-    found = await log.info()
-    record = {name: getattr(found, name) for name in type(found).__dataclass_fields__}
-    return Answer({"name": log.name, **record}, parts=True)
+    return Answer({"name": log.name, **asdict(await log.info())}, parts=True)
 
 
 @commands.change
@@ -121,12 +112,7 @@ async def trim(log: Log, before: Revision, /) -> Answer:
 @commands.query
 async def consumers(log: Log) -> Rows:
     """List the consumers with the index of the entry that each wants next."""
-
-    async def rows() -> AsyncIterator[dict[str, Any]]:
-        async for name, position in log.consumers():
-            yield {"consumer": name, "next": position}
-
-    return Rows(("consumer", "next"), rows())
+    return Rows(("consumer", "next"), ({"consumer": name, "next": at} async for name, at in log.consumers()))
 
 
 _SAVE_S: Final = 1.0
@@ -184,8 +170,6 @@ async def save(log: Log, consumer: str, next: Whole, /, *, back: Flag = False) -
 
     Parameters
     ----------
-    consumer
-        The consumer's name.
     next
         The index of the entry.
     back
@@ -200,11 +184,6 @@ async def forget(log: Log, consumer: str, /) -> Answer | None:
     """Remove a consumer.
 
     Exit code 3: there is none of this name.
-
-    Parameters
-    ----------
-    consumer
-        The consumer's name.
     """
     if not await log.forget(consumer):
         return None

@@ -70,7 +70,7 @@ from quorate.ops.cli.arguments import (
     Whole,
     read_by,
 )
-from quorate.ops.cli.exits import CONDITION, DONE, NOT_FOUND
+from quorate.ops.cli.exits import CONDITION, NOT_FOUND
 from quorate.ops.cli.output import Answer, Row, Rows, first, met
 from quorate.ops.cli.values import parse_seconds, show, show_seconds
 from quorate.ops.commands.data.following import declare_watch
@@ -94,20 +94,8 @@ async def put(
 
     Parameters
     ----------
-    key
-        The key.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     prev
         Print the previous value, if any, instead of the revision.
-    if_absent
-        Only if the key does not exist.
-    if_revision
-        Only if the entry has this revision.
-    if_value
-        Only if the key has this value.
     """
     if if_absent:
         return met({"key": key}, await entries.put_if_absent(key, value, ttl=ttl))
@@ -129,11 +117,6 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
     """Print the value of a key.
 
     -w json also prints its revisions and when it expires. Exit code 3: the key does not exist.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     entry = await entries.entry(key)
     return None if entry is None else Answer({"key": key, **_parts(entry)}, show(entry.value))
@@ -147,15 +130,6 @@ async def remove(
     """Remove a key.
 
     Exit code 3: the key does not exist. 4: a condition is not met.
-
-    Parameters
-    ----------
-    key
-        The key.
-    if_revision
-        Only if the entry has this revision.
-    if_value
-        Only if the key has this value.
     """
     if if_value is ABSENT:
         removed = await entries.remove(key, revision=if_revision)
@@ -163,8 +137,7 @@ async def remove(
         removed = await entries.remove(key, value=if_value)
     conditional = if_revision is not None or if_value is not ABSENT
     there = not removed and conditional and await entries.contains(key)
-    code = DONE if removed else CONDITION if there else NOT_FOUND
-    return Answer({"key": key, "removed": removed}, code=code)
+    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if there else NOT_FOUND)
 
 
 @commands.change
@@ -172,11 +145,6 @@ async def pop(entries: Map, key: KeyArgument, /) -> Answer | None:
     """Remove a key, and print its value.
 
     Exit code 3: the key does not exist.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     value = await entries.pop(key, ABSENT)
     return None if value is ABSENT else Answer({"key": key, "value": value}, show(value))
@@ -187,11 +155,6 @@ async def ttl(entries: Map, key: KeyArgument, /) -> Answer | None:
     """Print how long it takes until a key expires, or "never".
 
     Exit code 3: the key does not exist.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     left = await entries.ttl(key)
     if left is None:
@@ -215,8 +178,6 @@ async def set_ttl(
 
     Parameters
     ----------
-    key
-        The key.
     ttl
         Expire after this long from now, in seconds or with a unit: 250ms, 2m, 1h, 7d; or never.
     """
@@ -231,8 +192,6 @@ async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Ans
 
     Parameters
     ----------
-    key
-        The key.
     number
         The number to add, 1 by default; it may be negative.
     """
@@ -246,8 +205,6 @@ async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Secon
 
     Parameters
     ----------
-    key
-        The key.
     member
         A text, such as the name of a part of a job.
     ttl
@@ -262,11 +219,6 @@ async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
     """Wait until a key exists, and print its value.
 
     The wait has no time limit unless --timeout sets one.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     value = (await entries.wait_for([key]))[key]
     return Answer({"key": key, "value": value}, show(value))
@@ -274,13 +226,7 @@ async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
 
 @commands.query
 async def items(entries: Map, /, *, limit: Positive | None = None) -> Rows:
-    """List all entries.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List all entries."""
     rows = ({"key": key, "value": value} async for key, value in first(entries.items(), limit))
     return Rows(("key", "value"), rows)
 

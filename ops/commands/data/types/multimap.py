@@ -27,38 +27,20 @@ from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
 from quorate.primitives.types.multimap.handle import Multimap
 
-commands: Final = Commands(Multimap, opening=SPREAD)
+commands: Final = Commands(Multimap, opening=SPREAD, helps={"more": "More values."})
 app: Final = commands.app
 
 
 @commands.create
 async def put(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Add values to a key, and print how many are new to it.
-
-    Parameters
-    ----------
-    key
-        The key.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
-    more
-        More values.
-    """
+    """Add values to a key, and print how many are new to it."""
     count = await of.put_many([(key, one) for one in (value, *more)])
     return Answer({"key": key, "added": count}, str(count))
 
 
 @commands.query
 async def get(of: Multimap, key: KeyArgument, /, *, limit: Positive | None = None) -> Rows:
-    """List the values of a key, in the order in which they were put.
-
-    Parameters
-    ----------
-    key
-        The key.
-    limit
-        Print at most this many.
-    """
+    """List the values of a key, in the order in which they were put."""
     return Rows(("value",), ({"value": value} async for value in first(of.values(key), limit)))
 
 
@@ -68,8 +50,6 @@ async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> A
 
     Parameters
     ----------
-    key
-        The key.
     value
         JSON if it parses as JSON, else text.
     """
@@ -78,17 +58,7 @@ async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> A
 
 @commands.create
 async def replace(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Replace all values of a key, and print how many it had.
-
-    Parameters
-    ----------
-    key
-        The key.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
-    more
-        More values.
-    """
+    """Replace all values of a key, and print how many it had."""
     count = await of.replace_values(key, (value, *more))
     return Answer({"key": key, "replaced": count}, str(count))
 
@@ -101,13 +71,10 @@ async def remove(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Ans
 
     Parameters
     ----------
-    key
-        The key.
     value
         JSON if it parses as JSON, else text.
     """
-    removed = await of.remove(key, value)
-    return Answer({"key": key, "removed": removed}, code=DONE if removed else NOT_FOUND)
+    return met({"key": key}, await of.remove(key, value), as_="removed", otherwise=NOT_FOUND)
 
 
 @commands.change
@@ -115,11 +82,6 @@ async def remove_all(of: Multimap, key: KeyArgument, /) -> Answer:
     """Remove all values of a key, and print how many it had.
 
     Exit code 3: it had none.
-
-    Parameters
-    ----------
-    key
-        The key.
     """
     count = await of.remove_all(key)
     return Answer({"key": key, "removed": count}, str(count), DONE if count else NOT_FOUND)
@@ -127,13 +89,7 @@ async def remove_all(of: Multimap, key: KeyArgument, /) -> Answer:
 
 @commands.query
 async def items(of: Multimap, /, *, limit: Positive | None = None) -> Rows:
-    """List all keys with their values, one line for each value.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List all keys with their values, one line for each value."""
     rows = ({"key": key, "value": value} async for key, value in first(of.items(), limit))
     return Rows(("key", "value"), rows)
 

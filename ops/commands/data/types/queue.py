@@ -55,8 +55,6 @@ async def offer(queue: Queue, value: ValueArgument, /, *more: ValueArgument) -> 
 
     Parameters
     ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     more
         More elements.
     """
@@ -96,13 +94,7 @@ async def peek(queue: Queue) -> Answer | None:
 
 @commands.query
 async def items(queue: Queue, /, *, limit: Positive | None = None) -> Rows:
-    """List all elements in order, without removing them.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List all elements in order, without removing them."""
     return Rows(("value",), ({"value": one} async for one in first(queue.elements(), limit)))
 
 

@@ -15,24 +15,27 @@ exit code 4
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Rows, first
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Hold, holding, run_holding
 from quorate.primitives.types.read_write_lock.handle import ReadGrant, ReadWriteLock
 from quorate.router.client.client import Client
 
-commands: Final = Commands(ReadWriteLock, noun="lock")
+_HELPS: Final = {
+    "session_timeout": "If this computer fails, others get the lock after this long.",
+    "grace": "Time from TERM to KILL if the lock is lost.",
+}
+
+commands: Final = Commands(ReadWriteLock, noun="lock", helps=_HELPS)
 app: Final = commands.app
 
 
-@app.command
+@commands.job
 def read(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S, common: Naming = NAMING,
@@ -45,21 +48,14 @@ def read(
 
     Parameters
     ----------
-    name
-        The lock's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     no_wait
         Give up at once if another session writes or waits.
-    session_timeout
-        If this computer fails, others get the lock after this long.
-    grace
-        Time from TERM to KILL if the lock is lost.
     """
-    return _run("read", name, command, common, no_wait=no_wait, session_timeout=session_timeout, grace=grace)
+    hold = _hold(name, writes=False, no_wait=no_wait)
+    return run_holding("lock", name, command, hold, common, session_timeout=session_timeout, grace=grace)
 
 
-@app.command
+@commands.job
 def write(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S, common: Naming = NAMING,
@@ -72,47 +68,25 @@ def write(
 
     Parameters
     ----------
-    name
-        The lock's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     no_wait
         Give up at once if another session holds the lock.
-    session_timeout
-        If this computer fails, others get the lock after this long.
-    grace
-        Time from TERM to KILL if the lock is lost.
     """
-    return _run("write", name, command, common, no_wait=no_wait, session_timeout=session_timeout, grace=grace)
+    hold = _hold(name, writes=True, no_wait=no_wait)
+    return run_holding("lock", name, command, hold, common, session_timeout=session_timeout, grace=grace)
 
 
-def _run(
-    how: str, name: str, command: Sequence[str], common: Naming, *, no_wait: bool, session_timeout: float,
-    grace: float,
-) -> int:
-    name = common.full_name(name)
-    if not command:
-        raise UsageError(f"COMMAND is missing; usage: quorate read-write-lock {how} NAME -- COMMAND ...")
-
+def _hold(name: str, *, writes: bool, no_wait: bool) -> Hold:
     async def ask(client: Client) -> ReadGrant | None:
         lock = client.read_write_lock(name)
-        side = lock.write() if how == "write" else lock.read()
+        side = lock.write() if writes else lock.read()
         return await (side.try_acquire() if no_wait else side.acquire())
 
-    return run_holding(
-        "lock", name, command, holding(ask), common, session_timeout=session_timeout, grace=grace
-    )
+    return holding(ask)
 
 
 @commands.query
 async def holders(lock: ReadWriteLock, /, *, limit: Positive | None = None) -> Rows:
-    """List the holders of a lock: session, fencing token, and whether they write.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List the holders of a lock: session, fencing token, and whether they write."""
     rows = ({"session": one.session, "token": one.token, "writes": one.writes}
             async for one in first(lock.holders(), limit))
     return Rows(("session", "token", "writes"), rows)

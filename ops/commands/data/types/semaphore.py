@@ -19,7 +19,6 @@ from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.output import Answer, Rows, first
 from quorate.ops.commands.data.typed import Commands, usage_errors
 from quorate.ops.jobs.child import GRACE_S
@@ -31,7 +30,7 @@ commands: Final = Commands(Semaphore)
 app: Final = commands.app
 
 
-@app.command
+@commands.job
 def run(
     name: str, /, *command: CommandLine, permits: Positive | None = None, count: Positive = 1,
     no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S,
@@ -50,10 +49,6 @@ def run(
 
     Parameters
     ----------
-    name
-        The semaphore's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     permits
         Number of all permits, 1 by default, if this command creates the semaphore; an existing one must have
         been created with the same.
@@ -66,9 +61,6 @@ def run(
     grace
         Time from TERM to KILL if the permit is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate semaphore run NAME -- COMMAND ...")
 
     async def ask(client: Client) -> Permit | None:
         with usage_errors():
@@ -90,13 +82,7 @@ async def show(semaphore: Semaphore) -> Answer:
 
 @commands.query
 async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> Rows:
-    """List who holds permits: session, fencing token and number of permits.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List who holds permits: session, fencing token and number of permits."""
     rows = ({"session": one.session, "token": one.token, "permits": one.count}
             async for one in first(semaphore.holders(), limit))
     return Rows(("session", "token", "permits"), rows)

@@ -48,8 +48,6 @@ async def add(
         Text, unless --key-as gives another type; - reads standard input, @FILE reads a file.
     more
         More elements.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     """
     count = await elements.add_all([element, *more], ttl=ttl)
     return Answer({"name": elements.name, "added": count}, str(count))
@@ -87,13 +85,7 @@ async def contains(elements: Set, element: ElementArgument, /) -> Answer:
 
 @commands.query
 async def items(elements: Set, /, *, limit: Positive | None = None) -> Rows:
-    """List all elements.
-
-    Parameters
-    ----------
-    limit
-        Print at most this many.
-    """
+    """List all elements."""
     return Rows(("element",), ({"element": one} async for one in first(elements.elements(), limit)))
 
 

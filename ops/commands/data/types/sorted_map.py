@@ -77,10 +77,6 @@ async def append(
     ----------
     prefix
         The beginning of the key. A number follows it that only grows.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     """
     key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
     return Answer({"key": key}, show(key))

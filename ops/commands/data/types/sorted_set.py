@@ -48,8 +48,6 @@ async def append(elements: SortedSet, prefix: KeyArgument, /, *, ttl: Seconds | 
     ----------
     prefix
         The beginning of the element. A number follows it that only grows.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     """
     element = await elements.append(prefix, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
     return Answer({"element": element}, show(element))

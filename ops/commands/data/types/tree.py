@@ -30,7 +30,7 @@ from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.tree.handle import Tree
 
-commands: Final = Commands(Tree)
+commands: Final = Commands(Tree, helps={"path": "The node."})
 app: Final = commands.app
 
 
@@ -63,11 +63,6 @@ async def get(tree: Tree, path: str, /) -> Answer | None:
     """Print the value of a node.
 
     Exit code 3: there is no such node.
-
-    Parameters
-    ----------
-    path
-        The node.
     """
     entry = await tree.entry(path)
     if entry is None:
@@ -87,10 +82,6 @@ async def set_(
 
     Parameters
     ----------
-    path
-        The node.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     if_revision
         Only if the node's value has this revision.
     """
@@ -105,10 +96,6 @@ async def put(tree: Tree, path: str, value: ValueArgument, /, *, recursive: Flag
 
     Parameters
     ----------
-    path
-        The node.
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     recursive
         Also create the nodes above that are missing.
     """
@@ -124,8 +111,6 @@ async def remove(tree: Tree, path: str, /, *, recursive: Flag = False) -> Answer
 
     Parameters
     ----------
-    path
-        The node.
     recursive
         Also remove all nodes below.
     """
@@ -135,29 +120,13 @@ async def remove(tree: Tree, path: str, /, *, recursive: Flag = False) -> Answer
 
 @commands.query
 async def children(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
-    """List the names right below a node.
-
-    Parameters
-    ----------
-    path
-        The node.
-    limit
-        Print at most this many.
-    """
+    """List the names right below a node."""
     return Rows(("name",), ({"name": name} async for name in first(tree.children(path), limit)))
 
 
 @commands.query
 async def items(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
-    """List a node and all nodes below it, with their values.
-
-    Parameters
-    ----------
-    path
-        The node.
-    limit
-        Print at most this many.
-    """
+    """List a node and all nodes below it, with their values."""
     rows = ({"path": at, "value": value} async for at, value in first(tree.nodes(path), limit))
     return Rows(("path", "value"), rows)
 

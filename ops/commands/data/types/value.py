@@ -59,10 +59,6 @@ async def set_(
 
     Parameters
     ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     if_revision
         Only if the value has this revision; 0 means unset.
     if_value
@@ -90,8 +86,6 @@ async def cas(
         The expected value; null also means unset.
     new
         The new value.
-    ttl
-        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
     """
     return met({"name": value.name}, await value.compare_and_set(old, new, ttl=ttl))
 

@@ -48,11 +48,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.output import Answer, Rows, first
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
@@ -69,7 +69,7 @@ _ATTEMPTS: Final = Option(
 _COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
 _DEAD_COLUMNS: Final = (*_COLUMNS, "reason")
 
-commands: Final = Commands(WorkQueue, opening=(_ATTEMPTS,))
+commands: Final = Commands(WorkQueue, opening=(_ATTEMPTS,), helps={"id": "The task's id."})
 app: Final = commands.app
 
 
@@ -82,8 +82,6 @@ async def submit(
 
     Parameters
     ----------
-    value
-        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
     more
         More tasks.
     priority
@@ -101,7 +99,7 @@ _VARIABLE_BYTES_MAX: Final = 100_000
 """Linux gives a program no variable of more than 128 KiB."""
 
 
-@app.command
+@commands.job
 def run(
     name: str, /, *command: CommandLine, retry_in: Seconds = 1.0,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
@@ -123,10 +121,6 @@ def run(
 
     Parameters
     ----------
-    name
-        The work queue's name; it is created if it does not exist.
-    command
-        The command to run, after --.
     retry_in
         Time until the task is tried again if COMMAND fails.
     session_timeout
@@ -134,9 +128,6 @@ def run(
     grace
         Time from TERM to KILL if the task is lost.
     """
-    name = common.full_name(name)
-    if not command:
-        raise UsageError("COMMAND is missing; usage: quorate work-queue run NAME -- COMMAND ...")
     job = Job()
 
     @asynccontextmanager
@@ -178,16 +169,10 @@ async def items(queue: WorkQueue, /, *, dead: Flag = False, limit: Positive | No
     ----------
     dead
         Only dead letters: tasks that are not tried any more, with the reason.
-    limit
-        Print at most this many.
     """
     found = queue.dead_letters() if dead else queue.tasks()
-    return Rows(_DEAD_COLUMNS if dead else _COLUMNS, _rows(first(found, limit)))
-
-
-async def _rows(found: AsyncIterator[Any]) -> AsyncIterator[dict[str, Any]]:
-    async for task in found:
-        yield {name: getattr(task, name) for name in _DEAD_COLUMNS}
+    rows = ({name: getattr(task, name) for name in _DEAD_COLUMNS} async for task in first(found, limit))
+    return Rows(_DEAD_COLUMNS if dead else _COLUMNS, rows)
 
 
 @commands.change
@@ -195,11 +180,6 @@ async def retry(queue: WorkQueue, id: Whole, /) -> Answer | None:
     """Have a dead letter or a delayed task tried at once.
 
     Exit code 3: there is no such task, or it is neither.
-
-    Parameters
-    ----------
-    id
-        The task's id.
     """
     return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
 
@@ -209,11 +189,6 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
     """Remove a task in any state.
 
     Exit code 3: there is no such task.
-
-    Parameters
-    ----------
-    id
-        The task's id.
     """
     return Answer({"name": queue.name, "id": id, "removed": True}) if await queue.remove(id) else None
 
