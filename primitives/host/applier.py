@@ -38,7 +38,7 @@ from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.moving.export import SlotExport
 from quorate.primitives.host.moving.joining import join
 from quorate.primitives.host.moving.moves import FROZEN, Moves
-from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
+from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
 from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
@@ -190,11 +190,12 @@ class Applier:
             self._context, self._tables, self._sessions, self._histories, self.comparing
         )
         self._ending: Final = Ending(
-            self._sessions, self._instances, self._tables, limits.rows_a_command_max, self._execution, slots
+            self._sessions, self._instances, self._tables, rows_max=limits.rows_a_command_max,
+            execution=self._execution, slots=slots,
         )
         self._deleting: Final = Deleting(
-            self._execution, self._sessions, self._instances, self._histories, self._tables, self._owned,
-            limits.rows_a_command_max,
+            self._execution, self._sessions, self._instances, self._histories, self._tables,
+            owned=self._owned, rows_max=limits.rows_a_command_max,
         )
         self._draining: Final = Draining(
             self._execution, self._sessions, self._instances, self._tables, self._deleting
@@ -202,8 +203,8 @@ class Applier:
         self._idling: Final = Idling(self._execution, self._instances, self._tables, slots)
         transactions = Transactions(self._execution, self._instances, self._tables)
         self._commands: Final = Commands(
-            self._execution, self._sessions, self._instances, slots, transactions, self._draining,
-            limits.answers_stored_max,
+            self._execution, self._sessions, self._instances, slots, transactions=transactions,
+            draining=self._draining, answers_stored_max=limits.answers_stored_max,
         )
         self.deletions: Final = self._deleting.due
         """Primitives whose deletion must continue, with their partitions. The group's leader removes them.
@@ -264,7 +265,7 @@ class Applier:
 
     @property
     def inspection(self) -> Inspection:
-        """What administrators can ask about the group's state."""
+        """A read-only view of the group's state, for administrators."""
         return Inspection(self._tables, self._sessions, self._instances, self._context)
 
     @property
@@ -396,9 +397,12 @@ class Applier:
         return 0 if session is None else session.number
 
     def left_at(self, number: int) -> int:
-        """Returns the version of the first shard map by which a keepalive for that registration may be
-        confirmed: it had rows in slots that have left. 0: any; ``FROZEN``: none, because such slots are
-        frozen."""
+        """Returns the lowest version of the shard map that a client needs to have this registration's lease
+        confirmed. 0: any; ``FROZEN``: none suffices, because the registration has rows in frozen slots.
+
+        The target may have activated such slots, and counts their lease by itself. A client that does not
+        know of the move would trust this group's confirmation for locks that the target is about to release.
+        """
         session = self._alive.get(number)
         if session is None:
             return 0
@@ -475,8 +479,8 @@ class Applier:
         else:
             log_time_ms = time_of_entry(data)
         context = self._context
-        former_level = context.level_carried
-        if level_of_entry(data) > former_level:
+        level_before = context.level_carried
+        if level_of_entry(data) > level_before:
             context.level_carried = level_of_entry(data)
         context.level = context.level_carried or self._levels.former
         if log_time_ms > self.log_time_ms:
@@ -500,7 +504,7 @@ class Applier:
                 answers.append(appliers[type(record)](record))
             if context.draining:
                 self._draining.finish()
-        if former_level < LEVEL_OF_HOLDS <= context.level_carried:
+        if level_before < LEVEL_OF_HOLDS <= context.level_carried:
             self._idling.begin_survey()
         return applied
 
@@ -533,7 +537,7 @@ class Applier:
 
     @property
     def trimmable_bytes(self) -> int:
-        """What :meth:`trim_cache` frees after a flush."""
+        """The bytes that :meth:`trim_cache` frees after a flush."""
         return self.cache_bytes if self._has_mostly_objects else self._tables.row_bytes
 
     @property
@@ -558,9 +562,9 @@ class Applier:
 
     def _register(self, record: Register) -> bytes:
         self._tables.begin()
-        code, number, former = self._sessions.register(record, self._context.revision, self._context.level)
-        if former is not None:
-            self._end(former)
+        code, number, replaced = self._sessions.register(record, self._context.revision, self._context.level)
+        if replaced is not None:
+            self._end(replaced)
         return encode_answer(code, number or self._context.revision)
 
     def _join(self, command: Command) -> bytes | None:
@@ -588,7 +592,7 @@ class Applier:
 
     def _end_session(self, record: EndSession | Expire) -> bytes:
         session = self._alive.get(record.number)
-        if isinstance(record, EndSession) and record.slot != GROUP_SLOT:
+        if isinstance(record, EndSession) and record.slot != GROUP_SLOT:  # For a row that has not joined.
             if record.slot not in self._owned:
                 return self._refusal(Code.WRONG_SLOT)
             session = self._sessions.of_client(record.slot, record.session_id, record.number)
@@ -600,9 +604,9 @@ class Applier:
 
     def _end(self, session: Session) -> None:
         number = session.number
-        if self._sessions.end(session):
-            payload = _HOST_TIMER.pack(HostTimer.FORGET_FORMER, number) + session.id
-            self._timers.arm(self.log_time_ms + SESSION_FORMER_KEPT_MS, HOST_TARGET, payload)
+        if self._sessions.end(session):  # Its locks are free from here on, before any row has changed.
+            payload = _HOST_TIMER.pack(HostTimer.FORGET_COUNT, number) + session.id
+            self._timers.arm(self.log_time_ms + ENDED_COUNT_KEPT_MS, HOST_TARGET, payload)
         if session.dedups:
             self._clean_up_after(number)
         else:
@@ -673,8 +677,8 @@ class Applier:
 
     def _fire_session(self, kind: int, payload: bytes) -> None:
         number = _HOST_TIMER.unpack_from(payload)[1]
-        if kind == HostTimer.FORGET_FORMER:
-            self._sessions.forget_former(payload[_HOST_TIMER.size :], number)
+        if kind == HostTimer.FORGET_COUNT:
+            self._sessions.forget_count(payload[_HOST_TIMER.size :], number)
             return
         session = self._sessions.ending.get(number)  # Its last slots may have left meanwhile.
         if session is not None and not self._ending.slice(session):
@@ -691,12 +695,11 @@ class Applier:
             )
 
     def _moving(self) -> Moves:
-        """Returns what applies moves."""
         moves = self._moves
         if moves is None:
             moves = self._moves = Moves(
-                self._rows, self._tables, self._slots, self._sessions, self._instances, self._histories,
-                self._context, self.arrived,
+                self._rows, self._tables, self._slots, self._sessions, instances=self._instances,
+                histories=self._histories, context=self._context, arrived=self.arrived,
             )
         return moves
 

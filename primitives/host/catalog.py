@@ -180,15 +180,18 @@ def create_arguments(
 
 def lookup_query(slot: SlotId, epoch: int, namespace: str, name: str) -> Query:
     """Returns the query for the primitive of a name."""
-    args = [namespace, name]
-    return Query(slot, epoch, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LOOKUP, Read.LINEARIZABLE, 0, args, b"")
+    return _query(slot, epoch, CatalogOp.LOOKUP, [namespace, name])
 
 
 def lookup_id_query(slot: SlotId, epoch: int, revision: int) -> Query:
     """Returns the query for the primitive that was created in ``slot`` at ``revision``."""
-    args = [revision]
+    return _query(slot, epoch, CatalogOp.LOOKUP_ID, [revision])
+
+
+def _query(slot: SlotId, epoch: int, op: int, args: list[Any]) -> Query:
     return Query(
-        slot, epoch, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LOOKUP_ID, Read.LINEARIZABLE, 0, args, b""
+        slot, epoch, CATALOG_ID, partition=0, type=Type.CATALOG, op=op, read=Read.LINEARIZABLE, bound=0,
+        args=args, body=b"",
     )
 
 

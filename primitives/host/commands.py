@@ -1,4 +1,40 @@
-"""Applies the numbered commands of sessions: each exactly once and in order."""
+"""Applies the numbered commands of sessions: each exactly once, and in order.
+
+Theory of operation
+-------------------
+
+A client that gets no answer cannot tell whether its command was applied, so it sends the command again. The
+log may then contain both copies. To recognize the second one, the client numbers its commands *in each slot*
+(``router/session/pipelines.py``), and the group keeps a deduplication table for each session and slot: the
+``last`` sequence number applied, and the answers that the client has not acknowledged (``deduplication.py``).
+
+    sequence == last + 1      new: execute it, and store its answer, even if that is an error
+    sequence >  last + 1      an earlier command is missing: OUT_OF_ORDER, and the client sends both again
+    sequence <= last          a retry: execute nothing, and return
+                                the stored answer, or
+                                nothing yet, if the reply is deferred (a lock that is held), or
+                                FORGOTTEN, if the client has acknowledged the answer
+
+The table is replicated state, and is flushed in the same batch as the command's effects. So no crash, leader
+change or snapshot can keep one without the other.
+
+The table's rows are stored under the slot, so they also move with it (``moving/moves.py``). For example, a
+client sends ``add 1`` as its command 7 in a slot that is moving from group A to group B, and gets no answer:
+
+- If the command precedes FREEZE in A's log, A applies it. The new number reaches B together with a table in
+  which ``last`` is 7. B answers the retry from that table.
+- If it follows FREEZE, A refuses it with WRONG_SLOT. Then, or if it was lost, the table reaches B with
+  ``last`` 6, and B executes the retry.
+
+There is no third case, because B serves the slot only once it has all rows from before the freeze. The
+client keeps its sequence numbers in B, and claims the table there by a JOIN (``moving/joining.py``).
+
+The trap: a table that is forgotten while its client can still retry turns a retry into a new command. So
+nothing is evicted. A full table refuses new commands (ANSWERS_FULL), and a table is removed only after its
+session has ended. From then on, the session's commands get SESSION_LOST. If the client has sent such a
+command more than once, it reports the outcome as unknown instead of repeating the command in a new session
+(``router/session/registrations.py``). ``sessions.py`` explains how a command finds its session.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +67,13 @@ from quorate.primitives.wire.transaction_records import APPLIED
 
 
 class Commands:
-    """Applies commands."""
+    """Deduplicates a group's commands, and passes the new ones to the state machines."""
 
-    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_former_max",
-                 "_instances",
-                 "_original", "_sessions", "_transactions")
+    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_instances",
+                 "_older_max", "_original", "_sessions", "_transactions")
 
     def __init__(
-        self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots,
+        self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots, *,
         transactions: Transactions, draining: Draining, answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
@@ -50,7 +85,7 @@ class Commands:
         self._epochs: Final = slots.epochs
         self._original: Final = slots.original
         self._answers_stored_max: Final = answers_stored_max
-        self._former_max: Final = min(answers_stored_max, FORMER_ANSWERS_STORED_MAX)
+        self._older_max: Final = min(answers_stored_max, FORMER_ANSWERS_STORED_MAX)
 
     def apply(self, command: Command) -> bytes | None:
         """Applies a command and returns its answer, or None if the reply is deferred.
@@ -60,9 +95,10 @@ class Commands:
         """
         (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
          args, body) = command
-        if self._original.get(slot) == epoch:
+        # The leader's check of the epoch is not enough: a FREEZE may have entered the log before the command.
+        if self._original.get(slot) == epoch:  # The slot never moved, so the client has this group's number.
             session = self._alive.get(number)
-            if session is None or session.id != session_id:
+            if session is None or session.id != session_id:  # Other groups give out the same numbers.
                 return self._refusal(Code.SESSION_LOST)
         else:
             if self._epochs.get(slot) != epoch:
@@ -77,7 +113,7 @@ class Commands:
             dedup = self._sessions.begin_slot(session, slot, self._execution.context.revision)
         elif sequence != dedup.last + 1:
             return self._not_next(dedup, sequence)
-        dedup.acknowledge(acknowledged, exceptions)
+        dedup.acknowledge(acknowledged, exceptions)  # Before the limit, or a full table could never shrink.
         if not dedup.dirty:
             self._sessions.touch(dedup)
         if self._is_full(dedup.held):
@@ -85,7 +121,7 @@ class Commands:
         target = (slot, primitive, partition)
         if type_ == Type.SESSION:
             code, answer = self._session_op(command, dedup)
-            if code == Code.PENDING:
+            if code == Code.PENDING:  # An ATTEND: a deletion answers it earlier than calls that wait.
                 target = (slot, primitive, partition | ATTENDED)
         else:
             instance = self._instances.find(target)
@@ -106,8 +142,9 @@ class Commands:
         return None if code == Code.PENDING else answer
 
     def _is_full(self, answers: int) -> bool:
-        """Whether a session that has so many answers stored in a slot gets no more."""
-        if answers < self._former_max:
+        """Whether a table with this many answers is full. The limit decides what an entry does, so the higher
+        one applies only from its feature level on."""
+        if answers < self._older_max:
             return False
         return answers >= self._answers_stored_max or self._execution.context.level < LEVEL_OF_MANY_WAITS
 
@@ -138,6 +175,7 @@ class Commands:
             dedup = self._sessions.begin_slot(session, slot, self._execution.context.revision)
         elif sequence > dedup.last + 1:
             return self._refusal(Code.OUT_OF_ORDER)
+        # A retry may be batched differently, so applied commands may be followed by new ones.
         if sequence + len(bodies) > dedup.last + 1:
             dedup.acknowledge(acknowledged, exceptions)
             if not dedup.dirty:
@@ -155,8 +193,9 @@ class Commands:
             if size > BATCH_ANSWER_BYTES_MAX:
                 answer = self._refusal(Code.ANSWERS_FULL)
             elif sequence != dedup.last + 1:
+                # None is a deferred reply, for which the answer of a batch has no place.
                 answer = self._not_next(dedup, sequence) or self._refusal(Code.FORGOTTEN)
-            elif self._is_full(dedup.held + executed):
+            elif self._is_full(dedup.held + executed):  # This batch's answers are stored after the loop.
                 answer = self._refusal(Code.ANSWERS_FULL)
             else:
                 answer = self._at_once(
@@ -172,7 +211,7 @@ class Commands:
             size += len(answer)
             sequence += 1
         context.at_once = False
-        if plain == count:
+        if plain == count:  # The common case of pipelined writes: one record stands for all answers.
             dedup.store_run(first, count, first_revision, target)
             self._sessions.answer_bytes += size
             return encode_batch_ok(count, first_revision)
@@ -193,7 +232,6 @@ class Commands:
         return self._execution.apply(instance, number, sequence, op, args, body)[1]
 
     def _store(self, dedup: DeduplicationTable, sequence: int, answer: bytes, target: Target) -> None:
-        """Stores the answer of a command that used its number."""
         dedup.store(sequence, answer, target)
         self._sessions.answer_bytes += len(answer)
 
@@ -226,13 +264,15 @@ class Commands:
         target = dedup.pending.get(number)
         granted: bytes | None = None
         if target is None:
+            # The grant and the cancellation have crossed. The client acknowledges a grant only when its
+            # caller has it, so the stored answer is still here, and tells what to take back.
             stored = dedup.find(number)
             if stored is None:
                 code = Code.FORGOTTEN if 0 < number <= dedup.last else Code.BAD_REQUEST
                 return code, self._refusal(code)
             granted = stored[0][ANSWER_HEADER.size :]
             target = stored[1]
-            if stored[0][0] != Code.OK or target is None:
+            if stored[0][0] != Code.OK or target is None:  # Nothing was granted, or it is withdrawn already.
                 return Code.OK, self._refusal(Code.OK)
         waiter = WAITER.pack(dedup.session, dedup.slot, number)
         instance = self._instances.find(target)
@@ -247,7 +287,7 @@ class Commands:
         if code < Code.SESSION_LOST:
             withdrawn = self._refusal(Code.WITHDRAWN)
             if granted is not None:
-                dedup.replace(number, withdrawn)
+                dedup.replace(number, withdrawn)  # A retry must not see the grant any more.
             else:
                 self._execution.context.resolved.append((waiter, withdrawn))
         return code, answer

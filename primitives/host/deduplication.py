@@ -1,9 +1,9 @@
 """The deduplication table of a session in a slot: the last command applied, and the answers of recent
 commands.
 
-A client that repeats a command gets the stored answer, so a command takes effect only once. Answers are
-stored until the client acknowledges them. Consecutive answers that are OK without a result are stored as one
-*run*.
+A client that repeats a command gets the stored answer, so a command takes effect only once (see
+``commands.py``). Answers are stored until the client acknowledges them. Consecutive answers that are OK
+without a result are stored as one *run*.
 
 A flush writes one row with all short answers. A long answer or a deferred command has a row of its own, and a
 long answer leaves the memory once it is written.
@@ -128,7 +128,7 @@ class DeduplicationTable:
     def store(self, sequence: int, answer: bytes, target: Target | None) -> None:
         """Stores the answer of the command ``sequence``, which is the next one or was deferred."""
         self._single[sequence] = (answer, target)
-        if sequence <= self.floor:
+        if sequence <= self.floor:  # A deferred reply: the client has acknowledged later commands meanwhile.
             self._below[sequence] = None
 
     def store_run(self, first: int, count: int, revision: int, target: Target) -> None:
@@ -145,7 +145,11 @@ class DeduplicationTable:
             self._saved[sequence] = False
 
     def acknowledge(self, floor: int, exceptions: Collection[int]) -> None:
-        """Drops the stored answers up to ``floor``, except for ``exceptions``. Deferred commands stay."""
+        """Drops the stored answers up to ``floor``, except for ``exceptions``. Deferred commands stay.
+
+        The exceptions are answers that the client still needs. Without them, one call that waits for a lock
+        would keep the answers of all later commands stored.
+        """
         if self._runs:
             self._acknowledge_runs(floor, exceptions)
         stored = self._single

@@ -60,7 +60,7 @@ class Deleting:
 
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, histories: Histories,
-        tables: Tables, owned: Mapping[int, int], rows_max: int,
+        tables: Tables, *, owned: Mapping[int, int], rows_max: int,
     ) -> None:
         self._execution: Final = execution
         self._sessions: Final = sessions

@@ -31,7 +31,7 @@ class Ending:
     __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables")
 
     def __init__(
-        self, sessions: SessionTable, instances: Instances, tables: Tables, rows_max: int,
+        self, sessions: SessionTable, instances: Instances, tables: Tables, *, rows_max: int,
         execution: Execution, slots: Slots,
     ) -> None:
         self._slots: Final = slots
@@ -46,7 +46,7 @@ class Ending:
         not count: they wait until the group serves them again, or has given them up."""
         left = self._rows_max
         for dedup in list(session.dedups.values()):
-            if dedup.slot not in self._slots.epochs:
+            if dedup.slot not in self._slots.epochs:  # Frozen: a change would not reach the target group.
                 continue
             if not dedup.is_loaded:
                 dedup.load_all()

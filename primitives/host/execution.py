@@ -96,8 +96,8 @@ class Execution:
         return self._concluded(code, answer)
 
     def _unknown(self, machine: Machine, op: int, args: list[Any]) -> Result | None:
-        """What state machines answer to an operation or to arguments that they do not have yet at the level
-        of the entry; None if they have them."""
+        """Refuses an operation or arguments that need a higher feature level than the entry's, exactly as
+        an older release does. Returns None if the level suffices."""
         operation = machine.OPERATIONS.commands.get(op)
         if operation is None or operation.level_of(args) <= self.context.level:
             return None
@@ -139,7 +139,7 @@ class Execution:
             return code, answer
         is_large = isinstance(self._tables.failure, RowsExceeded)
         self.undo()
-        # The text is replicated, and former releases know only one for the types of Quorate.
+        # The text is replicated, and older releases know only one for the types of Quorate.
         of_user = context.instance is not None and context.instance.is_compared
         if is_large and of_user and code == Code.MACHINE_FAILED:
             return code, answer
@@ -198,7 +198,7 @@ class Execution:
         resolved, context.resolved = context.resolved, []
         for waiter, answer in resolved:
             number, slot, sequence = WAITER.unpack(waiter)
-            session = self._sessions.in_slot(slot, number)
+            session = self._sessions.in_slot(slot, number)  # None if it has ended while the call waited.
             dedup = None if session is None else session.dedups.get(slot)
             target = None if dedup is None else dedup.pending.pop(sequence, None)
             if session is not None and dedup is not None and target is not None:

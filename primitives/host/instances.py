@@ -152,7 +152,8 @@ class Instances:
         if machine.IS_COMPARED:
             self.has_compared = True
             digests = self.slot_table(key[0], HostTable.DIGEST)
-        return Instance(self._tables, key, machine, type, config, self._moved.get(key[0]), digests)
+        moved = self._moved.get(key[0])
+        return Instance(self._tables, key, machine, type, config, moved=moved, digests=digests)
 
     def open(self, key: Target, machine: Machine, config: bytes) -> Instance:
         """Creates an instance, which must not exist. Undone with the command."""

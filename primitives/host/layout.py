@@ -32,7 +32,7 @@ class HostTimer:
     """The first byte in the payload of a host's timer. Never renumber."""
 
     END_SLICE: Final = 1
-    FORGET_FORMER: Final = 2
+    FORGET_COUNT: Final = 2
     TRIM: Final = 3
     DROP: Final = 4
     DELETION: Final = 5
@@ -89,7 +89,7 @@ class HostTable:
     """By slot: its epoch, if the group owns it or owned it before; see ``slots.py``."""
     SESSION: Final = 2
     """By session number: the session."""
-    FORMER: Final = 3
+    ENDED_COUNT: Final = 3
     """By session id: the count of a session that ended recently."""
     TIMER: Final = 4
     """By deadline and order of creation: the timer. Also under slots that came from another group."""

@@ -1,10 +1,40 @@
 """The sessions of a group, as replicated state.
 
-All sessions are objects in memory, and a flush writes their rows. So an answer that is acknowledged before
-the next flush is never written.
+Theory of operation
+-------------------
 
-A session's number is the revision of its registration. In a slot that came from another group, rows keep the
-numbers that they had (:class:`SlotSessions`), and clients name theirs by its incarnation (``joining.py``).
+A client has one random session id, and registers it with each group that it writes to. Each registration is a
+:class:`Session`, which owns the client's deduplication tables (``commands.py``) and everything that it holds.
+
+    REGISTER --> alive --------------------------------------------> ending --> removed
+                   |      EXPIRE, END_SESSION, or a higher count       ^
+                   +-- CLOSE --> closing ---- EXPIRE, END_SESSION -----+
+
+The entry that ends a session releases its locks at once; ``ending.py`` cleans up in slices. Leases are not
+part of this state: the leader counts them, and logs EXPIRE (``shards/replica/group/leases.py``). CLOSE, from
+an administrator, only stops renewals, because the client has been promised the rest of its lease.
+
+Four numbers describe a session:
+
+- Its *count* is chosen by the client, and rises with each new registration. It tells a retried or delayed
+  REGISTER from a new one.
+- Its *number* is the revision of its REGISTER. Commands, keepalives and leases use it.
+- Its *number in a slot* marks the rows that it owns there, such as a lock's holder. At first that is the same
+  number. But rows move between groups unchanged, so they keep the number that the first group gave out.
+- Its *incarnation* in a slot is the client's name for one run of sequence numbers there
+  (``moving/joining.py``).
+
+For example, a client is session 40 in group A and holds a lock in a slot that moves to B. There it is session
+90. B creates an *inherited* session for the rows that arrive, with a number and a lease of its own. The
+client's JOIN then passes them to session 90. The lock's row says 40 throughout, and :class:`SlotSessions`
+translates that.
+
+The trap: numbers are unique only within one group. Another client may be session 40 in B, and so may this
+client. Never look a session up by a number alone; use :meth:`SessionTable.of_client` for a number from a
+client, and :meth:`SessionTable.in_slot` for one from a row.
+
+All sessions are in memory, and a flush writes their rows. So an answer that is acknowledged before the next
+flush is never written.
 """
 
 from __future__ import annotations
@@ -22,24 +52,24 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
 from quorate.primitives.wire.records import U16, U64, Register
 
-SESSION_FORMER_KEPT_MS: Final = 600_000
+ENDED_COUNT_KEPT_MS: Final = 600_000
 """How long a group remembers the count of an ended session, in log time. So a repeated or delayed
 registration does not revive it."""
 
-_SESSION: Final = struct.Struct(">B16sII")
+SESSION_HEAD: Final = struct.Struct(">B16sII")
 """State, id, count and timeout; the session's slots follow, in the order of first use."""
-_ENDED: Final = 0
-_ALIVE: Final = 1
-_CLOSING: Final = 2
+ENDED: Final = 0
+ALIVE: Final = 1
+CLOSING: Final = 2
 _TRAVELLED: Final = 0x80
 """Added to the state if slots with the session's rows came from another group or left. Then what follows is
 as in :meth:`Session._travelled`."""
 _TRAVELS: Final = struct.Struct(">BQH")
 """Whether the session is inherited, ``left_at`` and the number of ``barred`` slots, which follow."""
-_NUMBERED: Final = struct.Struct(">HQQ")
-"""A slot, the session's number there, and the one that its client uses."""
-_FORMER: Final = struct.Struct(">IQ")
-"""Count and number."""
+NUMBERED: Final = struct.Struct(">HQQ")
+"""A slot, the session's number there, and its incarnation."""
+_ENDED_COUNT: Final = struct.Struct(">IQ")
+"""The count and the number of an ended session."""
 
 
 class SessionInfo(NamedTuple):
@@ -54,8 +84,19 @@ class SessionInfo(NamedTuple):
 class Session:
     """A session's state in this group."""
 
-    __slots__ = ("alive", "barred", "closing", "count", "dedups", "id", "info", "is_inherited", "left_at",
-                 "number", "numbers")
+    __slots__ = (
+        "alive",
+        "barred",
+        "closing",
+        "count",
+        "dedups",
+        "id",
+        "incarnations",
+        "info",
+        "is_inherited",
+        "left_at",
+        "number",
+    )
 
     def __init__(self, number: int, session_id: bytes, count: int, timeout_ms: int) -> None:
         self.number: Final = number
@@ -68,39 +109,40 @@ class Session:
         self.dedups: dict[int, DeduplicationTable] = {}
         """Its deduplication tables by slot, in the order of first use."""
         self.is_inherited = False
-        """Whether it is not the client's present registration here: it came with slots from another group,
+        """Whether it is not the client's current registration here: it came with slots from another group,
         or a later one has replaced it while it was closing."""
-        self.numbers: dict[int, int] = {}
+        self.incarnations: dict[int, int] = {}
         """By slot that came from another group or was joined: the incarnation of its row, by which the client
         names it, or 0 if the client cannot."""
         self.barred: Sequence[int] = ()
-        """Slots that it cannot use: an inherited session of the same client has the same number there."""
+        """Slots that it cannot use, because an inherited session of the same client has the same number
+        there. After that one has ended, a retry of its command 1 would look like a first command of this one,
+        and be applied twice."""
         self.left_at = 0
-        """The version of the shard map by which the last slot with rows of it left the group."""
+        """The version of the shard map by which the last slot with rows of it left the group. A client with
+        an older map would count this group's confirmations for that slot, so it gets none."""
 
     def row(self) -> bytes:
         """Encodes the session's row."""
-        state = (_CLOSING if self.closing else _ALIVE) if self.alive else _ENDED
-        if self.is_inherited or self.numbers or self.barred or self.left_at:
-            head = _SESSION.pack(state | _TRAVELLED, self.id, self.count, self.info.timeout_ms)
+        state = (CLOSING if self.closing else ALIVE) if self.alive else ENDED
+        if self.is_inherited or self.incarnations or self.barred or self.left_at:
+            head = SESSION_HEAD.pack(state | _TRAVELLED, self.id, self.count, self.info.timeout_ms)
             return head + self._travelled()
-        head = _SESSION.pack(state, self.id, self.count, self.info.timeout_ms)
+        head = SESSION_HEAD.pack(state, self.id, self.count, self.info.timeout_ms)
         return head + struct.pack(f">{len(self.dedups)}H", *self.dedups)
 
     def _travelled(self) -> bytes:
         parts = [_TRAVELS.pack(self.is_inherited, self.left_at, len(self.barred))]
         parts += [U16.pack(slot) for slot in self.barred]
         for slot, dedup in self.dedups.items():
-            parts.append(_NUMBERED.pack(slot, dedup.session, self.numbers.get(slot, dedup.session)))
+            parts.append(NUMBERED.pack(slot, dedup.session, self.incarnations.get(slot, dedup.session)))
         return b"".join(parts)
 
 
 class SlotSessions:
     """The sessions with rows in a slot that came from another group.
 
-    Rows there have the session's *number in the slot*: the one that it had where it first used the slot. A
-    session that registered here before the slot came gets a fresh one with its first command, since other
-    sessions may have had its number there.
+    Rows there have the session's *number in the slot*: the one that it had where it first used the slot.
     """
 
     __slots__ = ("alive", "clients", "since")
@@ -116,16 +158,16 @@ class SlotSessions:
     def add(self, slot: int, number: int, session: Session) -> None:
         """Adds a live session."""
         self.alive[number] = session
-        used = session.numbers[slot]
-        if used:
-            self.clients[used, session.id] = session
+        incarnation = session.incarnations[slot]
+        if incarnation:
+            self.clients[incarnation, session.id] = session
 
     def remove(self, slot: int, session: Session) -> None:
         """Undoes :meth:`add`."""
         del self.alive[session.dedups[slot].session]
-        used = session.numbers[slot]
-        if used:
-            del self.clients[used, session.id]
+        incarnation = session.incarnations[slot]
+        if incarnation:
+            del self.clients[incarnation, session.id]
 
 
 class Registration(NamedTuple):
@@ -134,14 +176,14 @@ class Registration(NamedTuple):
     code: int
     number: int
     """The number of the new or existing session; 0 if it was refused."""
-    former: Session | None
+    replaced: Session | None
     """The session that the higher count replaces. The caller must end it."""
 
 
 class SessionTable:
     """All sessions of a group."""
 
-    __slots__ = ("_by_id", "_dirty", "_dirty_dedups", "_former", "_gone", "_rows", "_sessions_max",
+    __slots__ = ("_by_id", "_dirty", "_dirty_dedups", "_ended_counts", "_gone", "_rows", "_sessions_max",
                  "alive", "answer_bytes", "ending", "moved")
 
     def __init__(
@@ -149,7 +191,7 @@ class SessionTable:
     ) -> None:
         self._rows: Final = rows
         self._sessions_max: Final = sessions_max
-        self._former: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.FORMER))
+        self._ended_counts: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.ENDED_COUNT))
         self.alive: dict[int, Session] = {}
         """The live sessions by number."""
         self.ending: dict[int, Session] = {}
@@ -169,14 +211,14 @@ class SessionTable:
         prefix = host_prefix(GROUP_SLOT, HostTable.SESSION)
         for key, row in rows.scan(prefix, after(prefix)):
             (number,) = U64.unpack_from(key, len(prefix))
-            state, session_id, count, timeout_ms = _SESSION.unpack_from(row)
+            state, session_id, count, timeout_ms = SESSION_HEAD.unpack_from(row)
             session = Session(number, session_id, count, timeout_ms)
-            session.alive = state & ~_TRAVELLED != _ENDED
-            session.closing = state & ~_TRAVELLED == _CLOSING
+            session.alive = state & ~_TRAVELLED != ENDED
+            session.closing = state & ~_TRAVELLED == CLOSING
             if state & _TRAVELLED:
                 self._load_travelled(session, row)
             else:
-                slots = row[_SESSION.size :]
+                slots = row[SESSION_HEAD.size :]
                 for slot in struct.unpack(f">{len(slots) // 2}H", slots):
                     session.dedups[slot] = decode_dedup(rows, number, slot)
             if session.alive:
@@ -187,15 +229,15 @@ class SessionTable:
                 self.ending[number] = session
 
     def _load_travelled(self, session: Session, row: bytes) -> None:
-        is_inherited, session.left_at, count = _TRAVELS.unpack_from(row, _SESSION.size)
+        is_inherited, session.left_at, count = _TRAVELS.unpack_from(row, SESSION_HEAD.size)
         session.is_inherited = bool(is_inherited)
-        at = _SESSION.size + _TRAVELS.size
+        at = SESSION_HEAD.size + _TRAVELS.size
         session.barred = struct.unpack_from(f">{count}H", row, at)
-        for slot, number, used in _NUMBERED.iter_unpack(row[at + 2 * count :]):
+        for slot, number, incarnation in NUMBERED.iter_unpack(row[at + 2 * count :]):
             dedup = self.stored_dedup(number, slot)
             if slot not in self.moved:
                 dedup.load_all()
-            self.attach(session, dedup, used)
+            self.attach(session, dedup, incarnation)
 
     def stored_dedup(self, number: int, slot: int) -> DeduplicationTable:
         """Returns the deduplication table of a session by its number in a slot that moved, to be loaded when
@@ -204,29 +246,29 @@ class SessionTable:
         dedup.is_loaded = False
         return dedup
 
-    def attach(self, session: Session, dedup: DeduplicationTable, used: int) -> None:
-        """Gives a session its deduplication table in a slot, with the incarnation ``used``."""
+    def attach(self, session: Session, dedup: DeduplicationTable, incarnation: int) -> None:
+        """Gives a session its deduplication table in a slot, under that incarnation."""
         slot = dedup.slot
         session.dedups[slot] = dedup
         moved = self.moved.get(slot)
-        if moved is not None or used != dedup.session:
-            session.numbers[slot] = used
+        if moved is not None or incarnation != dedup.session:
+            session.incarnations[slot] = incarnation
         else:
-            session.numbers.pop(slot, None)
+            session.incarnations.pop(slot, None)
         if moved is not None and session.alive:
             moved.add(slot, dedup.session, session)
 
-    def pass_row(self, slot: int, former: Session, session: Session, used: int) -> None:
+    def pass_row(self, slot: int, previous: Session, session: Session, incarnation: int) -> None:
         """Passes the row of a live session in a slot that moved to another session, with all that it holds
         and awaits there."""
-        self.moved[slot].remove(slot, former)
-        del former.numbers[slot]
-        self.attach(session, former.dedups.pop(slot), used)
-        self.touch_session(former)
+        self.moved[slot].remove(slot, previous)
+        del previous.incarnations[slot]
+        self.attach(session, previous.dedups.pop(slot), incarnation)
+        self.touch_session(previous)
         self.touch_session(session)
 
     def inherit(self, session: Session) -> None:
-        """Adds a session that is not the present registration of its client."""
+        """Adds a session that is not the current registration of its client."""
         session.is_inherited = True
         (self.alive if session.alive else self.ending)[session.number] = session
         self._dirty[session.number] = session
@@ -249,10 +291,12 @@ class SessionTable:
     def of_client(self, slot: int, session_id: bytes, number: int) -> Session | None:
         """Returns the live session for which a client uses ``number`` in a slot, or None."""
         own = self.alive.get(number)
+        # No client is told the number of an inherited session, so a match with one is a coincidence.
         if own is not None and (own.id != session_id or own.is_inherited):
             own = None
         if own is not None and slot in own.dedups:
             return _with_dedup(own, slot)
+        # The row may have come with the slot, and not have joined. Then the number is that of another group.
         moved = self.moved.get(slot)
         session = None if moved is None else moved.clients.get((number, session_id))
         if session is not None:
@@ -272,15 +316,15 @@ class SessionTable:
             return Registration(Code.BAD_REQUEST, 0, None)
         present = self._by_id.get(record.session_id)
         if present is not None:
-            if record.count == present.count:
+            if record.count == present.count:  # A retry: the first answer was lost.
                 code = Code.SESSION_LOST if present.closing else Code.OK
                 return Registration(code, present.number, None)
-            if record.count < present.count:
+            if record.count < present.count:  # A delayed copy must not end the newer session.
                 return Registration(Code.REGISTRATION_OLD, 0, None)
         else:
-            former = self._former.get(record.session_id)
-            if former is not None:
-                (count, _) = _FORMER.unpack(former)
+            ended = self._ended_counts.get(record.session_id)
+            if ended is not None:
+                (count, _) = _ENDED_COUNT.unpack(ended)
                 if record.count <= count:
                     old = record.count < count
                     return Registration(Code.REGISTRATION_OLD if old else Code.SESSION_LOST, 0, None)
@@ -318,40 +362,41 @@ class SessionTable:
 
     def end(self, session: Session) -> bool:
         """Ends a live session, which releases everything it holds. Its rows are removed later, in slices.
-        Returns whether its count is remembered, for :meth:`forget_former`."""
+        Returns whether its count is remembered, for :meth:`forget_count`."""
         number = session.number
         session.alive = False
         del self.alive[number]
         self.ending[number] = session
         self._dirty[number] = session
-        for slot in session.numbers:
+        for slot in session.incarnations:
             moved = self.moved.get(slot)
             if moved is not None:
                 moved.remove(slot, session)
-        if self._by_id.get(session.id) is not session:
+        if self._by_id.get(session.id) is not session:  # Inherited or replaced: its count decides nothing.
             return False
         del self._by_id[session.id]
-        self._former.put(session.id, _FORMER.pack(session.count, number))
+        self._ended_counts.put(session.id, _ENDED_COUNT.pack(session.count, number))
         return True
 
-    def forget_former(self, session_id: bytes, number: int) -> None:
+    def forget_count(self, session_id: bytes, number: int) -> None:
         """Forgets the count of an ended session, unless a later session with the same id has ended since."""
-        former = self._former.get(session_id)
-        if former is not None and _FORMER.unpack(former)[1] == number:
-            self._former.delete(session_id)
+        ended = self._ended_counts.get(session_id)
+        if ended is not None and _ENDED_COUNT.unpack(ended)[1] == number:
+            self._ended_counts.delete(session_id)
 
     def begin_slot(self, session: Session, slot: int, revision: int) -> DeduplicationTable:
         """Creates the session's deduplication table for ``slot`` with its first command there, which has that
         ``revision``."""
         moved = self.moved.get(slot)
+        # The slot's rows may use an old registration's number for another session. ACTIVATE has raised the
+        # revision above all numbers in these rows, so later registrations and this revision are safe.
         number = revision if moved is not None and session.number <= moved.since else session.number
         return self.begin_row(session, slot, number, session.number)
 
-    def begin_row(self, session: Session, slot: int, number: int, used: int) -> DeduplicationTable:
-        """Gives the session an empty table in a slot, where it has that ``number`` and the incarnation
-        ``used``."""
+    def begin_row(self, session: Session, slot: int, number: int, incarnation: int) -> DeduplicationTable:
+        """Gives the session an empty table in a slot, where it has that number and incarnation."""
         dedup = DeduplicationTable(self._rows, number, slot)
-        self.attach(session, dedup, used)
+        self.attach(session, dedup, incarnation)
         self._dirty[session.number] = session
         return dedup
 
@@ -364,7 +409,7 @@ class SessionTable:
     def remove_dedup(self, session: Session, dedup: DeduplicationTable) -> None:
         """Removes a deduplication table of an ended session."""
         del session.dedups[dedup.slot]
-        session.numbers.pop(dedup.slot, None)
+        session.incarnations.pop(dedup.slot, None)
         dedup.removed = True
         self.touch(dedup)
         self._dirty[session.number] = session
@@ -379,7 +424,7 @@ class SessionTable:
                     continue
                 for slot in gone:
                     del session.dedups[slot]
-                    session.numbers.pop(slot, None)
+                    session.incarnations.pop(slot, None)
                 session.left_at = max(session.left_at, version)
                 self._dirty[session.number] = session
                 if not session.alive and not session.dedups:

@@ -1,8 +1,9 @@
 """The slots of a group: which it serves at which epoch, and how those that came from other groups keep their
 time.
 
-Rows never change when their slot moves. So a moved slot has a time of its own, which goes on where it was in
-the former group, timers of its own, and its own numbers of sessions. Times and timers are translated here.
+Rows never change when their slot moves. So a moved slot has a time of its own, which continues from its time
+in the previous group, timers of its own, and its own numbers of sessions. Times and timers are translated
+here.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _MOVED: Final = struct.Struct(">IBqQ")
 which it came. A slot that the group had from the start has only the epoch."""
 SWEPT_TIMERS: Final = 500
 """The timers that one slice of :meth:`Slots.sweep` looks at."""
-_HERE: Final = 1
+_OWNED: Final = 1
 _GONE: Final = 2
 
 
@@ -74,7 +75,7 @@ class Slots:
         self._rows: dict[int, BufferedTable] = {}
         """The tables OWNED and FROZEN, once they are written: most groups never change their slots."""
         self.timers: Final = Timers(tables, TimerCount(timers_made))
-        """Those of the group itself, and of all slots that it had from the start."""
+        """The timers of the group itself, and of all slots that it had from the start."""
         self._parked: Final[dict[int, Timers]] = {}
         """By frozen slot that the group had from the start: its timers that came due meanwhile."""
         self.epochs: Final[dict[int, int]] = {}
@@ -86,7 +87,7 @@ class Slots:
         self.sessions: Final[dict[int, SlotSessions]] = {}
         """The sessions in these."""
         self.gone: Final[dict[int, int]] = {}
-        """The last epochs of slots that left."""
+        """The last epochs of slots that left, so that a late record of an old move cannot bring them back."""
         self.frozen: Final[dict[int, Frozen]] = {}
         """By move: slots that are owned but not served."""
         self.changed: Final[dict[int, None]] = {}
@@ -143,7 +144,7 @@ class Slots:
         """Takes a slot that comes from another group; ``since`` is the revision from which on sessions that
         register keep their numbers in it."""
         self._tables.begin()
-        self._table(HostTable.OWNED).put(U16.pack(slot), _MOVED.pack(epoch, _HERE, offset_ms, since))
+        self._table(HostTable.OWNED).put(U16.pack(slot), _MOVED.pack(epoch, _OWNED, offset_ms, since))
         self.gone.pop(slot, None)
         return self._add_moved(slot, epoch, offset_ms, since)
 
@@ -259,6 +260,7 @@ class Slots:
             return None
         if slot == GROUP_SLOT and (self.frozen or self.gone or self.moved):
             slot = timer_slot(row)
+            # The target has a copy of this timer. It must fire here only if the slot thaws.
             if slot != GROUP_SLOT and slot not in self.original:
                 if slot not in self.moved and slot not in self.gone:
                     self.park(slot, handle, row)

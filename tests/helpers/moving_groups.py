@@ -24,10 +24,10 @@ from quorate.primitives.host.layout import (
     timer_slot,
 )
 from quorate.primitives.host.moving.export import SlotExport
-from quorate.primitives.host.moving.moves import FOLLOWS
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (
+    FOLLOWS_MOVES,
     Command,
     CommandBatch,
     EndSession,
@@ -305,7 +305,7 @@ class World:
 
     def register(self, client: Client, at: int) -> int:
         count = client.count[at] = client.count.get(at, 0) + 1
-        record = Register(client.session_id, count | (FOLLOWS if client.follows else 0), 10_000)
+        record = Register(client.session_id, count | (FOLLOWS_MOVES if client.follows else 0), 10_000)
         (answer,) = self.apply(at, encode_register(record)).answers
         assert answer is not None and answer[0] == Code.OK
         client.own[at] = decode_answer(answer).revision

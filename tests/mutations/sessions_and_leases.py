@@ -164,7 +164,7 @@ def _session_brought_back(patch: Patch) -> None:
     def forgetful(self: SessionTable, session: Session) -> bool:
         kept = end(self, session)
         if kept:
-            self._former.delete(session.id)
+            self._ended_counts.delete(session.id)
         return kept
 
     patch.setattr(SessionTable, "end", forgetful)

@@ -66,7 +66,7 @@ def _left_epochs_forgotten(patch: Patch) -> None:
         self.gone.clear()
         return frozen
 
-    def knows_no_end(self: Moves, move: int) -> moves._Known:
+    def knows_no_end(self: Moves, move: int) -> moves._Incoming:
         known = read(self, move)
         return moves._UNKNOWN if known.state == MoveState.ACTIVATED else known
 

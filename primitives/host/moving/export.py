@@ -2,9 +2,8 @@
 
 The leader of the source makes a :class:`SlotExport` with ``Applier.export``, and then
 
-1. logs each body of :meth:`SlotExport.stage` in the target as ``MoveStep.STAGE``, with the numbers 0, 1, 2
-and so
-   on, while the group serves the slots. Each flush of the applier tells the export what changed;
+1. logs each body of :meth:`SlotExport.stage` in the target as ``MoveStep.STAGE``, numbered from 0,
+   while the group serves the slots. Each flush of the applier tells the export what changed;
 2. logs FREEZE in its own group once :attr:`SlotExport.left` is small, applies it and flushes;
 3. logs the remaining bodies until :attr:`SlotExport.is_complete`, and then the body of
    :meth:`SlotExport.activation` as ``MoveStep.ACTIVATE``.
@@ -30,7 +29,15 @@ from quorate.primitives.host.moving.staging import (
     encode_head,
     next_digest,
 )
-from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.host.sessions import (
+    ALIVE,
+    CLOSING,
+    ENDED,
+    NUMBERED,
+    SESSION_HEAD,
+    Session,
+    SessionTable,
+)
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Rows, Sink
 from quorate.primitives.wire.ids import GROUP_SLOT
@@ -38,13 +45,6 @@ from quorate.primitives.wire.records import U16, U64
 
 ROWS_A_CHUNK: Final = 4000
 """The rows that one call looks at."""
-INHERITED: Final = struct.Struct(">B16sII")
-"""The staged row of a session: state, id, count and timeout. A :data:`NUMBERED` for each slot follows."""
-NUMBERED: Final = struct.Struct(">HQQ")
-"""A slot, the session's number there, and the one that its client uses there."""
-ENDED: Final = 0
-ALIVE: Final = 1
-CLOSING: Final = 2
 ACTIVATION: Final = struct.Struct(">16sQQI")
 """The hash of all chunks, the source's revision, the number of its timers, and the number of slots with the
 source's level in the upper byte. A :data:`SLOT_TIME` for each slot follows, then the numbers of sessions that
@@ -65,7 +65,7 @@ class SlotExport:
     )
 
     def __init__(
-        self, move: int, attempt: int, slots: Mapping[int, int], rows: Rows, owned: Slots,
+        self, move: int, attempt: int, slots: Mapping[int, int], *, rows: Rows, owned: Slots,
         sessions: SessionTable, context: HostContext,
     ) -> None:
         self.move: Final = move
@@ -144,6 +144,8 @@ class SlotExport:
             del self._dirty[key]
             looked_at += 1
             yield self._current(key)
+        # Sessions go last: until the freeze, any session may begin to use the slots. Their deduplication
+        # tables are rows of the slots, and were copied above.
         if not self._is_frozen or self._dirty:
             return
         if self._sessions is None:
@@ -175,6 +177,7 @@ class SlotExport:
     def _current(self, key: bytes) -> bytes:
         """Encodes the present row of a key."""
         row = self._rows.get(key)
+        # The key has the target's form. Here, the timers of a slot that never moved are among the group's.
         if row is None and key[2 : len(_TIMERS)] == _TIMERS[2:]:
             row = self._rows.get(_TIMERS + key[len(_TIMERS) :])
             if row is not None and U16.pack(timer_slot(row)) != key[:2]:
@@ -193,15 +196,15 @@ class SlotExport:
         return found
 
     def _session(self, session: Session) -> bytes:
-        """Encodes a session."""
+        """Encodes the staged row of a session: ``SESSION_HEAD``, and a ``NUMBERED`` for each slot."""
         state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
         if session.alive:
             self._staged[session.number] = None
-        parts = [INHERITED.pack(state, session.id, session.count, session.info.timeout_ms)]
+        parts = [SESSION_HEAD.pack(state, session.id, session.count, session.info.timeout_ms)]
         for slot, dedup in session.dedups.items():
             if slot in self.slots:
-                used = session.numbers.get(slot, session.number)
-                parts.append(NUMBERED.pack(slot, dedup.session, used))
+                incarnation = session.incarnations.get(slot, session.number)
+                parts.append(NUMBERED.pack(slot, dedup.session, incarnation))
         return encode_change(PUT, staged_prefix(self.move) + U64.pack(session.number), b"".join(parts))
 
     def activation(self) -> bytes:
@@ -214,6 +217,7 @@ class SlotExport:
             moved = self._slots.moved.get(slot)
             offset_ms = 0 if moved is None else moved.offset_ms
             parts.append(SLOT_TIME.pack(slot, self._context.group_time_ms + offset_ms))
+        # A session can end after it was staged. Its locks must then be free in the target, too.
         parts += [U64.pack(number) for number in self._staged if number not in self._table.alive]
         return b"".join(parts)
 
@@ -243,7 +247,8 @@ class SlotExport:
             self._drops.append((first, last))
 
     def flushed(self) -> None:
-        """Notes that everything applied so far is flushed."""
+        """Notes that everything applied so far is flushed. The export reads the store, so for it the slots
+        are frozen only when the last commands before FREEZE are there."""
         frozen = self._slots.frozen.get(self.move)
         if frozen is not None and frozen.attempt == self.attempt:
             self._is_frozen = True

@@ -1,9 +1,13 @@
 """JOIN: a client's registration takes over its row in a slot that has moved.
 
-A slot brings its rows under inherited sessions, which expire unless somebody renews them. A client names the
-row that it still needs by its *incarnation*, and the row passes to the client's own registration, with all
-that it holds and awaits. So one lease covers everything that the client has in the group, and ending that
-lease ends nothing of which the client does not know yet.
+A session's *row* in a slot is its deduplication table there, with all that it holds and awaits. A slot brings
+these rows under inherited sessions, which expire unless they are renewed. The client names a row that it
+still needs by its *incarnation*, and the row passes to the client's own registration. Then one lease covers
+everything that the client has in the group. ``router/session/joins.py`` is the client's side.
+
+The trap: ACTIVATE must not pass the row by itself. The client may be ending its registration in the target at
+that moment, because it holds nothing there, and would release a lock that it still relies on
+(``tests/models/moved_lease.py``).
 
 A row that an ordinary command began has the number of that command's registration as its incarnation. For any
 later row in the slot, the client chooses a higher one.
@@ -25,8 +29,8 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
     if own is None or own.number != command.number or own.closing:
         return Code.SESSION_LOST, []
     incarnation: int = args[0]
-    present = own.numbers.get(slot, own.number) if slot in own.dedups else 0
-    if present >= incarnation:
+    present = own.incarnations.get(slot, own.number) if slot in own.dedups else 0
+    if present >= incarnation:  # A retry, or a delayed JOIN that must not replace the newer row.
         return Code.OK if present == incarnation else Code.CONDITION, []
     moved = sessions.moved.get(slot)
     if moved is None:  # Restoring a backup has changed the slot's epoch, and no row came with it.
@@ -36,22 +40,24 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
         else:
             sessions.begin_row(own, slot, own.number, incarnation)
         return Code.OK, []
-    former = moved.clients.get((incarnation, own.id))
-    if former is not None and former.closing:
+    inherited = moved.clients.get((incarnation, own.id))
+    if inherited is not None and inherited.closing:  # The row must not escape an administrator's CLOSE.
         return Code.CONDITION, []
     spent: list[Session] = []
-    if present:  # The client has given up the row that an earlier JOIN took.
+    if present:
+        # The client has given up the row that an earlier JOIN took. Only the end of a session releases what
+        # a row holds, so the row passes to a session that exists just to be ended.
         spent.append(Session(revision, own.id, own.count, own.info.timeout_ms))
         sessions.inherit(spent[0])
         sessions.pass_row(slot, own, spent[0], 0)
     namesake = moved.clients.get((own.number, own.id))
-    if namesake is not None and namesake is not former:
+    if namesake is not None and namesake is not inherited:
         # After the end of the registration, its late commands would count as those of this row.
         sessions.pass_row(slot, namesake, namesake, 0)
-    if former is None:
+    if inherited is None:  # The client begins a new incarnation.
         sessions.begin_row(own, slot, revision, incarnation)
     else:
-        sessions.pass_row(slot, former, own, incarnation)
-        if not former.dedups:
-            spent.append(former)
+        sessions.pass_row(slot, inherited, own, incarnation)
+        if not inherited.dedups:  # Otherwise it still has rows in other slots of the same move.
+            spent.append(inherited)
     return Code.OK, spent

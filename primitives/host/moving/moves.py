@@ -1,4 +1,36 @@
-"""Applies the steps by which slots move between groups; see ``records.MoveStep`` and ``export.py``."""
+"""Applies the steps by which slots move from a *source* group to a *target* group.
+
+Theory of operation
+-------------------
+
+The source's leader drives a move by records in both logs (``shards/engine/jobs/outgoing_moves.py``). Any
+record may be lost, repeated or late, and the leader may die at any step. So the safety of a move rests on the
+conditions in this module alone. ``MoveStep`` lists them, and ``tests/models/slot_move.py`` explores them.
+
+    source:   serving --FREEZE--> frozen --RELEASE--> gone        (RELEASE: after group 0 has the new map)
+                 ^------THAW--------+                             (THAW: only after REFUSE was OK)
+
+    target:   unknown --STAGE--> staging --ACTIVATE--> activated
+                                  ^   +-----REFUSE---> refused
+                                  +---STAGE of a higher attempt---+
+
+The target stages rows while the source still serves them (``export.py``). After FREEZE, nothing changes the
+slots, and the remaining rows follow. ACTIVATE names the number and the hash of all chunks, so the target
+serves either the exact state at the freeze, or nothing. That state includes timers, waiting calls and
+deduplication tables. So a retried command takes effect once (``../commands.py``).
+
+The trap: a new leader that finds frozen slots cannot simply thaw them. Its predecessor's ACTIVATE may still
+be on its way, and both groups would serve the slots. So it logs REFUSE in the target, whose log decides: if
+ACTIVATE came first, the move goes on; otherwise that attempt can never activate, and the source may thaw.
+
+Rows are not rewritten, so the target continues all that they refer to: revisions (and with them fencing
+tokens), the slot's log time (``../slots.py``) and session numbers (``../sessions.py``).
+
+A holder still learns of a lost lock before another client can get it. Its session arrives as an *inherited*
+one, whose lease the target's leader starts in full after ACTIVATE. The last confirmation that the client
+counts for the slot was requested before FREEZE (``Applier.left_at``), so the client's deadline comes first.
+Before that deadline, the client attaches the slot to its own lease in the target (``joining.py``).
+"""
 
 from __future__ import annotations
 
@@ -14,11 +46,7 @@ from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
 from quorate.primitives.host.moving.export import (
     ACTIVATION,
-    CLOSING,
-    ENDED,
-    INHERITED,
     LEVEL_SHIFT,
-    NUMBERED,
     SLOT_TIME,
     SlotExport,
     Tap,
@@ -32,13 +60,22 @@ from quorate.primitives.host.moving.staging import (
     decode_head,
     next_digest,
 )
-from quorate.primitives.host.sessions import Session, SessionInfo, SessionTable
+from quorate.primitives.host.sessions import (
+    CLOSING,
+    ENDED,
+    NUMBERED,
+    SESSION_HEAD,
+    Session,
+    SessionInfo,
+    SessionTable,
+)
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.primitives.wire.position import REVISION_GAP
 from quorate.primitives.wire.records import (
+    FOLLOWS_MOVES,
     U16,
     U64,
     BadRecord,
@@ -52,18 +89,15 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 
-FOLLOWS: Final = 1 << 31
-"""This bit in the count of a registration says that its client can follow moves. Any other client goes on
-under its own registration in the target, and the one that came with the slots expires."""
-_KNOWN: Final = struct.Struct(">BQQ16s")
+_INCOMING: Final = struct.Struct(">BQQ16s")
 """State, attempt, number of chunks and their hash. The slots follow while they are staged."""
 
 FROZEN: Final = 1 << 63
 """Above all versions of the shard map; see ``Applier.left_at``."""
 
 
-class _Known(NamedTuple):
-    """What a target knows of a move."""
+class _Incoming(NamedTuple):
+    """The state of a move in its target group."""
 
     state: int
     attempt: int
@@ -73,17 +107,30 @@ class _Known(NamedTuple):
     """The staged slots with their new epochs."""
 
 
-_UNKNOWN: Final = _Known(MoveState.UNKNOWN, 0, 0, NO_DIGEST, {})
+_UNKNOWN: Final = _Incoming(MoveState.UNKNOWN, 0, 0, NO_DIGEST, {})
 
 
 class Moves:
     """The moves in which a group is the source or the target."""
 
-    __slots__ = ("_arrived", "_claims", "_context", "_exports", "_histories", "_instances", "_known", "_rows",
-                 "_sessions", "_slots", "_staged", "_tables", "ending")
+    __slots__ = (
+        "_arrived",
+        "_claims",
+        "_context",
+        "_exports",
+        "_histories",
+        "_incoming",
+        "_instances",
+        "_rows",
+        "_sessions",
+        "_slots",
+        "_staged",
+        "_tables",
+        "ending",
+    )
 
     def __init__(
-        self, rows: Rows, tables: Tables, slots: Slots, sessions: SessionTable, instances: Instances,
+        self, rows: Rows, tables: Tables, slots: Slots, sessions: SessionTable, *, instances: Instances,
         histories: Histories, context: HostContext, arrived: list[SessionInfo],
     ) -> None:
         self._rows: Final = rows
@@ -93,13 +140,14 @@ class Moves:
         self._instances: Final = instances
         self._histories: Final = histories
         self._context: Final = context
-        self._known: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.MOVE))
+        self._incoming: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.MOVE))
         self._claims: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.CLAIMED))
+        """By slot: the move that has staged rows for it."""
         self._staged: Final = StagedRows()
         self._exports: Final[list[SlotExport]] = []
         self._arrived: Final = arrived
         self.ending: Final[list[int]] = []
-        """Ended sessions whose cleaning up must begin or go on. The applier arms their timers."""
+        """Ended sessions whose cleanup must begin or continue. The applier arms their timers."""
 
     @property
     def staged_bytes(self) -> int:
@@ -112,6 +160,7 @@ class Moves:
 
     def apply(self, record: Move) -> bytes:
         """Applies a step and returns its answer."""
+        # Each `begin` in this module renews the budget of rows, which a move of many slots would exceed.
         self._tables.begin()
         step = record.step
         try:
@@ -138,49 +187,50 @@ class Moves:
 
     # -- the target ----------------------------------------------------------------------------------------
 
-    def _read(self, move: int) -> _Known:
-        row = self._known.get(U64.pack(move))
+    def _read(self, move: int) -> _Incoming:
+        row = self._incoming.get(U64.pack(move))
         if row is None:
             return _UNKNOWN
-        state, attempt, chunks, digest = _KNOWN.unpack_from(row)
-        return _Known(state, attempt, chunks, digest, decode_slots(row[_KNOWN.size :]))
+        state, attempt, chunks, digest = _INCOMING.unpack_from(row)
+        return _Incoming(state, attempt, chunks, digest, decode_slots(row[_INCOMING.size :]))
 
-    def _write(self, move: int, known: _Known) -> None:
-        self._known.put(U64.pack(move), _KNOWN.pack(*known[:4]) + encode_slots(known.slots))
+    def _write(self, move: int, incoming: _Incoming) -> None:
+        self._incoming.put(U64.pack(move), _INCOMING.pack(*incoming[:4]) + encode_slots(incoming.slots))
 
     def _stage(self, record: Move) -> int:
         move, attempt, number, body = record[1:]
-        known = self._read(move)
-        if known.state == MoveState.ACTIVATED or attempt < known.attempt:
-            return Code.CONDITION
+        incoming = self._read(move)
+        if incoming.state == MoveState.ACTIVATED or attempt < incoming.attempt:
+            return Code.CONDITION  # A late chunk would overwrite newer rows.
         at = 0
-        if known.state != MoveState.STAGING or attempt > known.attempt:
-            if number or (known.state == MoveState.REFUSED and attempt == known.attempt):
+        if incoming.state != MoveState.STAGING or attempt > incoming.attempt:
+            # An attempt begins with chunk 0, and only once: after its refusal, the source may have thawed.
+            if number or (incoming.state == MoveState.REFUSED and attempt == incoming.attempt):
                 return Code.CONDITION
             slots, at = decode_head(body)
-        elif number == known.chunks:
-            slots = known.slots
-        else:
-            return Code.OK if number < known.chunks else Code.CONDITION
+        elif number == incoming.chunks:
+            slots = incoming.slots
+        else:  # Chunks are changes, so they count only in order. An earlier one is a retry.
+            return Code.OK if number < incoming.chunks else Code.CONDITION
         if not self._may_take(slots):
             return Code.CONDITION
         changes = list(decode_changes(body, at))
         if not are_within(changes, slots, staged_prefix(move)):
             return Code.BAD_REQUEST
-        digest = known.digest
-        if at:
-            self._discard(move, known)
+        digest = incoming.digest
+        if at:  # Chunk 0. Rows of an earlier attempt may have been deleted in the source since.
+            self._discard(move, incoming)
             self._claim(move, slots)
             digest = NO_DIGEST
         for kind, key, value in changes:
             self._staged.change(kind, key, value)
         self._tables.begin()
-        self._write(move, _Known(MoveState.STAGING, attempt, number + 1, next_digest(digest, body), slots))
+        self._write(move, _Incoming(MoveState.STAGING, attempt, number + 1, next_digest(digest, body), slots))
         return Code.OK
 
     def _may_take(self, slots: dict[int, int]) -> bool:
-        """Returns whether the group neither owns the slots nor has owned them at their new epochs or
-        later."""
+        """Returns whether the group neither owns the slots nor has owned them at their new epochs or later.
+        Otherwise the record belongs to an old move, and would bring back outdated rows."""
         owned = self._slots
         for slot, epoch in slots.items():
             if slot in owned.epochs or owned.is_frozen(slot) or owned.gone.get(slot, 0) >= epoch:
@@ -194,64 +244,66 @@ class Moves:
             claim = self._claims.get(U16.pack(slot))
             if claim is not None:
                 (other,) = U64.unpack(claim)
-                known = self._read(other)
-                self._discard(other, known)
-                self._write(other, _Known(MoveState.REFUSED, known.attempt, 0, NO_DIGEST, {}))
+                incoming = self._read(other)
+                self._discard(other, incoming)
+                self._write(other, _Incoming(MoveState.REFUSED, incoming.attempt, 0, NO_DIGEST, {}))
             self._claims.put(U16.pack(slot), U64.pack(move))
 
-    def _discard(self, move: int, known: _Known) -> None:
+    def _discard(self, move: int, incoming: _Incoming) -> None:
         """Removes what a move has staged."""
-        for slot in known.slots:
+        for slot in incoming.slots:
             self._tables.begin()
             self._claims.delete(U16.pack(slot))
             self._staged.drop_prefix(U16.pack(slot))
-        if known.slots:
+        if incoming.slots:
             self._staged.drop_prefix(staged_prefix(move))
 
     def _refuse(self, record: Move) -> int:
-        known = self._read(record.move)
-        if known.state == MoveState.ACTIVATED:
+        incoming = self._read(record.move)
+        if incoming.state == MoveState.ACTIVATED:
             return Code.CONDITION
-        if record.attempt >= known.attempt:
-            self._discard(record.move, known)
+        # This is recorded even if nothing is staged: the attempt's records may still be on their way.
+        if record.attempt >= incoming.attempt:
+            self._discard(record.move, incoming)
             self._tables.begin()
-            self._write(record.move, _Known(MoveState.REFUSED, record.attempt, 0, NO_DIGEST, {}))
+            self._write(record.move, _Incoming(MoveState.REFUSED, record.attempt, 0, NO_DIGEST, {}))
         return Code.OK
 
     def _activate(self, record: Move) -> int:
         move, attempt, number, body = record[1:]
-        known = self._read(move)
-        if known.state == MoveState.ACTIVATED:
+        incoming = self._read(move)
+        if incoming.state == MoveState.ACTIVATED:  # A retry. The slots may even have moved on since.
             return Code.OK
         digest, revision, made, sized = ACTIVATION.unpack_from(body)
         level, count = sized >> LEVEL_SHIFT, sized & (1 << LEVEL_SHIFT) - 1
         ended_at = ACTIVATION.size + count * SLOT_TIME.size
         times: dict[int, int] = dict(SLOT_TIME.iter_unpack(body[ACTIVATION.size : ended_at]))
         ended = {gone for (gone,) in U64.iter_unpack(body[ended_at:])}
-        if known.state != MoveState.STAGING or (known.attempt, known.chunks, known.digest) != (
-            attempt, number, digest
-        ) or times.keys() != known.slots.keys() or not self._may_take(known.slots):
+        is_complete = incoming[:4] == (MoveState.STAGING, attempt, number, digest)
+        if not is_complete or times.keys() != incoming.slots.keys() or not self._may_take(incoming.slots):
             return Code.CONDITION
-        self._begin_clean(known.slots)
+        self._begin_clean(incoming.slots)
         context, slots = self._context, self._slots
-        if level > context.level_carried:  # The rows may be such as only that level knows.
+        if level > context.level_carried:  # The rows may have a format of that feature level.
             context.level = context.level_carried = level
+        # Fencing tokens and session numbers are revisions, so new ones must exceed all in the rows.
         context.revision = max(context.revision, revision + REVISION_GAP)
+        # Likewise, a timer's handle contains this count, and must not equal that of a timer that arrives.
         slots.timers.count.made = max(slots.timers.count.made, made)
         inherited = list(self._rows.scan(staged_prefix(move), after(staged_prefix(move))))
         since = context.revision + len(inherited)
-        for slot, epoch in known.slots.items():
+        for slot, epoch in incoming.slots.items():
             slots.add(slot, epoch, times[slot] - context.group_time_ms, since)
             self._list_names(slot)
-        for key, row in inherited:
+        for key, row in inherited:  # Each needs a revision of its own, as its number.
             context.revision += 1  # type: ignore[assignment]  # avoids a call of Revision
             self._inherit(row, U64.unpack(key[-U64.size :])[0] in ended)
         self._tables.begin()
-        for slot in known.slots:
+        for slot in incoming.slots:
             self._tables.begin()
             self._claims.delete(U16.pack(slot))
         self._staged.drop_prefix(staged_prefix(move))
-        self._write(move, _Known(MoveState.ACTIVATED, attempt, number, NO_DIGEST, {}))
+        self._write(move, _Incoming(MoveState.ACTIVATED, attempt, number, NO_DIGEST, {}))
         slots.version += 1
         return Code.OK
 
@@ -277,20 +329,22 @@ class Moves:
 
     def _inherit(self, row: bytes, has_ended: bool) -> None:
         """Creates a registration for a session that comes with slots."""
-        state, session_id, count, timeout_ms = INHERITED.unpack_from(row)
+        state, session_id, count, timeout_ms = SESSION_HEAD.unpack_from(row)
         number = self._context.revision
         session = Session(number, session_id, count, timeout_ms)
         session.alive = state != ENDED and not has_ended
         session.closing = state == CLOSING
         own, barred = self._sessions.own(session_id), []
-        for slot, there, used in NUMBERED.iter_unpack(row[INHERITED.size :]):
-            dedup = self._sessions.stored_dedup(there, slot)
-            self._sessions.attach(session, dedup, used if count & FOLLOWS else 0)
-            if own is not None and own.number == used:
+        for slot, number_in_slot, incarnation in NUMBERED.iter_unpack(row[SESSION_HEAD.size :]):
+            dedup = self._sessions.stored_dedup(number_in_slot, slot)
+            # A client that cannot follow moves starts again at sequence 1 under its own registration. It must
+            # not find this table, which only keeps its holds until the lease expires.
+            self._sessions.attach(session, dedup, incarnation if count & FOLLOWS_MOVES else 0)
+            if own is not None and own.number == incarnation:  # Two groups gave the client the same number.
                 barred.append(slot)
         if own is not None and barred:
             slots = (*own.barred, *barred)
-            # A slot may return any number of times.
+            # A slot may return any number of times. Older releases store the duplicates, and rows must match.
             own.barred = tuple(dict.fromkeys(slots)) if self._context.level >= LEVEL_OF_HOLDS else slots
             self._sessions.touch_session(own)
         self._sessions.inherit(session)
@@ -305,12 +359,12 @@ class Moves:
         frozen = Frozen(record.attempt, decode_slots(record.body))
         slots = self._slots
         present = slots.frozen.get(record.move)
-        if present is not None:
+        if present is not None:  # A retry, or a later attempt that takes over the freeze.
             if present.slots != frozen.slots or present.attempt > frozen.attempt:
                 return Code.CONDITION
         else:
             for slot, epoch in frozen.slots.items():
-                if slots.epochs.get(slot) != epoch:
+                if slots.epochs.get(slot) != epoch:  # The move was planned on an outdated map.
                     return Code.CONDITION
         slots.freeze(record.move, frozen)
         return Code.OK
@@ -319,10 +373,10 @@ class Moves:
         present = self._slots.frozen.get(record.move)
         if present is None:
             return Code.OK
-        if present.attempt != record.attempt:
+        if present.attempt != record.attempt:  # The target has not refused the attempt that froze them.
             return Code.CONDITION
         self._slots.thaw(record.move)
-        for number, session in self._sessions.ending.items():
+        for number, session in self._sessions.ending.items():  # Their cleanup has skipped the frozen slots.
             if not present.slots.keys().isdisjoint(session.dedups):
                 self.ending.append(number)
         return Code.OK
@@ -353,7 +407,10 @@ class Moves:
 
     def export(self, move: int, attempt: int, slots: dict[int, int]) -> SlotExport:
         """Starts to copy slots; see ``Applier.export``."""
-        export = SlotExport(move, attempt, slots, self._rows, self._slots, self._sessions, self._context)
+        export = SlotExport(
+            move, attempt, slots, rows=self._rows, owned=self._slots, sessions=self._sessions,
+            context=self._context,
+        )
         if self._tables.is_clean:
             export.flushed()
         self._exports.append(export)

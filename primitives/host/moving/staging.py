@@ -1,8 +1,8 @@
 """The form in which rows travel between groups, and the rows that a target group has staged.
 
 The body of a STAGE record is a series of changes, each of which sets a row, removes one or removes a range.
-Chunk 0 begins with the slots and their new epochs. Staged rows lie where the slots will have them, since no
-one else writes there until the group owns the slots.
+Chunk 0 begins with the slots and their new epochs. Staged rows are written under their final keys, since
+nothing else uses those until the group owns the slots. So ACTIVATE copies no rows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Locks, as users call them."""
+"""Locks, as users call them. ``handles/holding.py`` explains why a holder learns of a lost lock first."""
 
 from __future__ import annotations
 

@@ -9,6 +9,8 @@ waiters of ended sessions, a timer continues, and no newcomer can overtake the w
 has no rows.
 
 A grant may have a delay. If its session ends before the release, the lock stays closed for that long.
+
+This state machine knows no leases. ``handles/holding.py`` explains why a holder learns of a loss first.
 """
 
 from __future__ import annotations

@@ -7,11 +7,12 @@ import pytest
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.moving.moves import FOLLOWS, FROZEN
+from quorate.primitives.host.moving.moves import FROZEN
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
 from quorate.primitives.wire.records import (
+    FOLLOWS_MOVES,
     Close,
     Command,
     Expire,
@@ -312,7 +313,8 @@ def test_a_number_means_one_numbering_in_a_slot(follows: bool) -> None:
 
     for at in (0, 1):
         assert (
-            apply(at, encode_register(Register(b"c" * 16, 1 | (FOLLOWS if follows else 0), 10_000)))[1] == 1
+            apply(at, encode_register(Register(b"c" * 16, 1 | (FOLLOWS_MOVES if follows else 0), 10_000)))[1]
+            == 1
         )
     assert noop(0, 1, 1) == Code.OK
     assert noop(0, 1, 2) == Code.OK

@@ -9,7 +9,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS
+from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS
 from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
 from quorate.primitives.wire.records import Answer, Expire, Register, encode_expire, encode_register
@@ -67,7 +67,7 @@ def test_the_count_of_an_ended_session_is_forgotten_after_a_while() -> None:
     who = group.client()
     empty = len(group.state())
     group.end(who)
-    group.wait(SESSION_FORMER_KEPT_MS - 1)
+    group.wait(ENDED_COUNT_KEPT_MS - 1)
     group.settle()
     assert group.register(who.id, count=1).code == Code.SESSION_LOST
     group.wait(1)
@@ -79,9 +79,9 @@ def test_the_count_of_an_ended_session_is_forgotten_after_a_while() -> None:
 def test_the_count_of_a_later_end_is_not_forgotten_by_an_earlier_timer() -> None:
     group = small_group({})
     group.end(group.client(count=1))
-    group.wait(SESSION_FORMER_KEPT_MS // 2)
+    group.wait(ENDED_COUNT_KEPT_MS // 2)
     group.end(group.client(count=2))
-    group.wait(SESSION_FORMER_KEPT_MS // 2)
+    group.wait(ENDED_COUNT_KEPT_MS // 2)
     group.settle()
     assert group.register(b"client..........", count=2).code == Code.SESSION_LOST
 
