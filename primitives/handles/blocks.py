@@ -16,6 +16,7 @@ from weakref import ref
 
 import anyio
 
+from quorate.primitives.backoff import Pauses
 from quorate.primitives.handles.callers import GIVE_UP, current_callers
 from quorate.primitives.handles.handle import ClientPort, Taking
 from quorate.primitives.runtime.cancelling import Canceller, canceller, task_in
@@ -24,8 +25,8 @@ from quorate.primitives.runtime.frames import current_task, is_at_yield, origin_
 
 T = TypeVar("T")
 
-_PAUSE_SECONDS_MIN: Final = 0.001
-_PAUSE_SECONDS_MAX: Final = 0.05
+_PAUSE_FIRST_S: Final = 0.001
+_PAUSE_MAX_S: Final = 0.05
 """A block that is cancelled and still open is checked again after pauses that double up to this."""
 
 _tasks: Final[set[object]] = set()
@@ -167,7 +168,7 @@ class _LooseScope:
                 self._cancel_once()
 
     async def _deliver(self) -> None:
-        pause, port = _PAUSE_SECONDS_MIN, self._port
+        pauses, port = Pauses(_PAUSE_FIRST_S, _PAUSE_MAX_S), self._port
         due = anyio.current_time()
         while self._is_open and self._cancel_once():  # A sleep that is over cannot be cancelled any more.
             if not self._canceller.is_spent:
@@ -176,8 +177,7 @@ class _LooseScope:
                 port._warn(f"the block of {self._held!r} goes on after its cancellation: cancelling it again")
                 self._canceller.repeat()
                 due = anyio.current_time()
-            await anyio.sleep(pause)
-            pause = min(2 * pause, _PAUSE_SECONDS_MAX)
+            await anyio.sleep(pauses.next_s())
         if self._is_open and port is not None:
             port._warn(
                 f"{self._held!r} is lost, but nothing is cancelled, since the task that entered its block has"

@@ -1,7 +1,8 @@
 """Finds out who calls: which task or thread, and which ``with`` statement.
 
 Python does not tell ``__exit__`` which ``__enter__`` it belongs to, and the two may run in different tasks or
-threads. So this module looks at the stack.
+threads. So this module looks at the stack. ``runtime/frames.py`` reads the bytecode, and names the constants
+and the versions of CPython that this relies on.
 """
 
 from __future__ import annotations

@@ -268,8 +268,8 @@ async def fetch_many(
 
 
 async def send_many(
-    port: ClientPort, ref: Reference, op: int, first: int | None, keys: Sequence[bytes],
-    values: Sequence[bytes],
+    port: ClientPort, ref: Reference, op: int, keys: Sequence[bytes], values: Sequence[bytes], *,
+    first: int | None = None,
 ) -> list[Answer]:
     """Executes the command ``op`` with ``[first, key, length, ...]`` and the values as body, as often as
     needed: one command after the other in a partition, all partitions concurrently. With ``first`` None, the

@@ -92,7 +92,7 @@ class TypedCodec(Codec):
         would not come back from it either."""
         for by_alias in (True, False):  # A model cannot read an alias that is only for its output.
             with suppress(TypeError, ValueError, RuntimeError):
-                dump = _shared_adapter(self._kind).dump_python
+                dump = _adapter(self._kind).dump_python
                 data = encode_value(dump(value, mode="json", by_alias=by_alias, warnings=False))
                 if not _difference(value, self._read_back(data), ()):
                     return data
@@ -150,11 +150,15 @@ _shared: Final = lru_cache(maxsize=256)(TypedCodec)
 
 def typed_codec(kind: Any, or_none: bool) -> Codec:
     """Returns the codec of a type. Programs open handles for each request, and analysing a type is slow."""
-    try:
+    return _shared(kind, or_none) if _is_hashable(kind) else TypedCodec(kind, or_none)
+
+
+def _is_hashable(kind: Any) -> bool:
+    """An ``Annotated`` type is only as hashable as its metadata."""
+    with suppress(TypeError):
         hash(kind)
-    except TypeError:
-        return TypedCodec(kind, or_none)
-    return _shared(kind, or_none)
+        return True
+    return False
 
 
 # --- Reading ------------------------------------------------------------------------------------------
@@ -192,7 +196,7 @@ def _hook(kind: Any, value: Any) -> Any:
     if not _names_pydantic(kind):
         raise TypeError(f"{getattr(kind, '__name__', kind)} is no type that can be stored")
     try:
-        return _shared_validator(kind)(value)
+        return _validator(kind)(value)
     except ValueError as error:
         raise ValueError(_reason(error)) from error
 
@@ -222,15 +226,13 @@ def _names_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
 def _validator(kind: Any) -> Callable[[Any], Any]:
     # Even a strict model has to accept a text for a UUID, and a list for a set.
     names = {"by_alias": True, "by_name": True} if _reads_names() else {}
-    return partial(_adapter(kind).validate_python, strict=False, **names)
+    adapter = _adapter(kind) if _is_hashable(kind) else _adapter.__wrapped__(kind)
+    return partial(adapter.validate_python, strict=False, **names)
 
 
+@lru_cache(maxsize=256)
 def _adapter(kind: Any) -> Any:
     return sys.modules["pydantic"].TypeAdapter(kind)
-
-
-_shared_validator: Final = lru_cache(maxsize=256)(_validator)
-_shared_adapter: Final = lru_cache(maxsize=256)(_adapter)
 
 
 def _reads_names() -> bool:

@@ -1,4 +1,16 @@
-"""Reads the stack and its bytecode, to find out which task and which ``with`` statement calls."""
+"""Reads the stack and its bytecode, to find out which task and which ``with`` statement calls.
+
+Bytecode is private to CPython. The patterns below hold for 3.11 to 3.14; ``checks.py`` tests them before the
+first block, and refuses an interpreter that differs. To port them, compare with ``dis.dis`` of each
+statement:
+
+    enter ``with``         BEFORE_WITH; from 3.14 on LOAD_SPECIAL, CALL
+    enter ``async with``   GET_AWAITABLE 1, LOAD_CONST, SEND, YIELD_VALUE, RESUME
+    leave ``with``         three loads of None, PRECALL (3.11 only), CALL; after an error WITH_EXCEPT_START
+    leave ``async with``   GET_AWAITABLE 2, LOAD_CONST, SEND, YIELD_VALUE, RESUME
+
+A frame stands somewhere within such a pattern, so the functions here walk back to its start.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +28,18 @@ _CALLING: Final = frozenset(
 )
 """The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
 
-_EXIT_ARGUMENTS: Final = 2 if sys.version_info < (3, 14) else 3
-"""The operand of the instruction with which a statement calls ``__exit__(None, None, None)``."""
+_INSTRUCTION_BYTES: Final = 2
+"""An opcode and its operand."""
+_AFTER_AENTER: Final = 1
+_AFTER_AEXIT: Final = 2
+"""Operands of GET_AWAITABLE. A plain ``await`` has 0."""
+_EXIT_NONES: Final = 3
+_EXIT_OPERAND: Final = 2 if sys.version_info < (3, 14) else 3
+"""The operand of CALL in ``__exit__(None, None, None)``. Up to 3.13, the first None takes the place of
+``self``, so an explicit call with three arguments has another operand."""
+_RESUME_PLACE_MASK: Final = 3
+_RESUME_AFTER_YIELD: Final = 1
+"""The low bits of RESUME's operand tell where the frame was suspended. From 3.13 on, a flag is above them."""
 
 _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
 """The packages that run tasks and the jobs of thread pools."""
@@ -51,9 +73,11 @@ def is_entering(frame: FrameType) -> bool:
     """Whether the frame begins a ``with`` or ``async with`` statement right now."""
     code, at = frame.f_code.co_code, frame.f_lasti
     while at > 0 and opname[code[at]] in _CALLING:
-        at -= 2
+        at -= _INSTRUCTION_BYTES
     name = opname[code[at]]
-    return name in ("BEFORE_WITH", "LOAD_SPECIAL") or (name == "GET_AWAITABLE" and code[at + 1] == 1)
+    if name == "GET_AWAITABLE":
+        return code[at + 1] == _AFTER_AENTER
+    return name in ("BEFORE_WITH", "LOAD_SPECIAL")
 
 
 def is_leaving(frame: FrameType) -> bool:
@@ -65,19 +89,19 @@ def is_leaving(frame: FrameType) -> bool:
             constants, operand = 0, code[at + 1]
         elif name.startswith("LOAD_"):
             constants += 1
-            if constants == 3 and operand == _EXIT_ARGUMENTS:
+            if constants == _EXIT_NONES and operand == _EXIT_OPERAND:
                 return True
-        at -= 2
+        at -= _INSTRUCTION_BYTES
     name = opname[code[at]]
-    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[at + 1] == 2)
+    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[at + 1] == _AFTER_AEXIT)
 
 
 def is_at_yield(frame: FrameType) -> bool:
     """Whether the frame of an async generator is suspended at a ``yield``, not at an ``await``."""
     code, at = frame.f_code.co_code, frame.f_lasti
-    if opname[code[at]] == "YIELD_VALUE":
-        at += 2
-    return opname[code[at]] == "RESUME" and code[at + 1] & 3 == 1
+    if opname[code[at]] == "YIELD_VALUE":  # Some versions stand at the yield, others at the RESUME after it.
+        at += _INSTRUCTION_BYTES
+    return opname[code[at]] == "RESUME" and code[at + 1] & _RESUME_PLACE_MASK == _RESUME_AFTER_YIELD
 
 
 class Origin(NamedTuple):
@@ -130,9 +154,17 @@ def frames_of(frame: FrameType | None) -> Iterator[FrameType]:
 
 
 def _is_scheduler(frame: FrameType) -> bool:
-    if frame.f_code.co_flags & CO_COROUTINE:
-        return False
-    return str(frame.f_globals.get("__name__")).partition(".")[0] in _SCHEDULERS
+    return not frame.f_code.co_flags & CO_COROUTINE and package_of(frame) in _SCHEDULERS
+
+
+def module_of(frame: FrameType | None) -> str:
+    """Returns the name of the module whose code the frame runs; empty without a frame."""
+    return "" if frame is None else str(frame.f_globals.get("__name__"))
+
+
+def package_of(frame: FrameType | None) -> str:
+    """Returns the top-level package of that module."""
+    return module_of(frame).partition(".")[0]
 
 
 def owner_of(frame: FrameType) -> object:
@@ -152,7 +184,7 @@ def anchor_of(frame: FrameType) -> object:
         is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
         if is_generator or is_entering(outer) or is_leaving(outer):
             return outer
-        if outer.f_globals.get("__name__") == "contextlib":
+        if module_of(outer) == "contextlib":
             stack: Any = owner_of(outer)
             if isinstance(stack, ExitStack | AsyncExitStack):
                 return callbacks_of(stack)
@@ -160,7 +192,7 @@ def anchor_of(frame: FrameType) -> object:
 
 
 def callbacks_of(stack: object) -> object:
-    """What stands for an exit stack: it hands its callbacks on to the stack that ``pop_all`` returns."""
+    """Returns an exit stack's callbacks. They identify it, since ``pop_all`` hands them to a new stack."""
     return vars(stack)["_exit_callbacks"]
 
 

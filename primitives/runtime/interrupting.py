@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakValueDictionary, finalize
 
-from quorate.primitives.runtime.frames import is_entering
+from quorate.primitives.runtime.frames import is_entering, module_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -65,17 +65,13 @@ def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
 def is_interrupted_in_future() -> bool:
     """Whether the caller has interrupted code of a future, which may hold its locks. Those are not public, so
     this looks at the stack."""
-    own = next((frame for frame, _ in walk_stack(sys._getframe()) if _module(frame) == _FUTURES), None)
+    own = next((frame for frame, _ in walk_stack(sys._getframe()) if module_of(frame) == _FUTURES), None)
     return own is not None and own.f_code.co_name != "_invoke_callbacks"  # Callbacks run without the locks.
 
 
 def place_in_future(thread_id: int) -> FrameType | None:
     """The frame in which another thread runs code of a future, or waits there; None if it does not."""
     frame = sys._current_frames().get(thread_id)
-    while frame is not None and _module(frame) == "threading":
+    while frame is not None and module_of(frame) == "threading":
         frame = frame.f_back
-    return frame if frame is not None and _module(frame) == _FUTURES else None
-
-
-def _module(frame: FrameType) -> object:
-    return frame.f_globals.get("__name__")
+    return frame if module_of(frame) == _FUTURES else None

@@ -14,7 +14,7 @@ from itertools import pairwise
 from types import FunctionType, MethodType
 from typing import Any, Final
 
-from quorate.primitives.runtime.frames import awaited_by
+from quorate.primitives.runtime.frames import awaited_by, package_of
 
 
 def after_step(task: Any, call: Callable[..., object]) -> None:
@@ -90,7 +90,8 @@ class _Place:
     """The coroutine of asyncio in which a task waits. The name is empty for any other."""
 
     def __init__(self, task: Any) -> None:
-        found = [one for one in _coroutines(task)[-1:] if _package(one) == "asyncio"]
+        last = _coroutines(task)[-1:]
+        found = [one for one in last if package_of(getattr(one, "cr_frame", None)) == "asyncio"]
         self.coroutine: Final[Any] = found[0] if found else None
         self.name: Final[str] = found[0].cr_code.co_qualname if found else ""
         self.variables: Final[dict[str, Any]] = dict(found[0].cr_frame.f_locals) if found else {}
@@ -99,11 +100,6 @@ class _Place:
 def _coroutines(task: Any) -> list[Any]:
     chain = awaited_by(task.get_coro())
     return [one for one in chain if getattr(one, "cr_frame", None) or getattr(one, "ag_frame", None)]
-
-
-def _package(coroutine: Any) -> str:
-    frame = getattr(coroutine, "cr_frame", None)
-    return "" if frame is None else str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
 def handled_by(task: Any) -> list[BaseException]:
@@ -118,7 +114,7 @@ def _groups_around(task: Any) -> list[Any]:
     from Python 3.14 on the function and then the object."""
     found = []
     for coroutine in _coroutines(task):
-        if _package(coroutine) and _is_exit(coroutine.cr_code):
+        if getattr(coroutine, "cr_frame", None) and _is_exit(coroutine.cr_code):
             found.append(coroutine.cr_frame.f_locals.get("self"))
         parts = gc.get_referents(coroutine)
         for part, following in pairwise(parts):

@@ -182,7 +182,7 @@ def _touches(step: EtcdPut | EtcdDelete, asked: EtcdRange) -> bool:
 def _put(step: EtcdPut, former: EtcdEntry | None, revision: int) -> EtcdEntry:
     """The entry that a step has made."""
     if former is None:
-        return EtcdEntry(step.key, step.value, revision, revision, 1, step.lease)
+        return EtcdEntry(step.key, step.value, revision, revision, version=1, lease=step.lease)
     value = former.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
     lease = former.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
-    return EtcdEntry(step.key, value, revision, former.create_revision, former.version + 1, lease)
+    return EtcdEntry(step.key, value, revision, former.create_revision, former.version + 1, lease=lease)

@@ -37,7 +37,7 @@ _EVENT_BYTES: Final = 4096
 
 def emptiness(step: EtcdDelete) -> EtcdCheck:
     """The check that a step finds nothing to remove."""
-    return EtcdCheck(step.key, EtcdTarget.VERSION, EtcdRelation.EQUAL, 0, b"", step.range_end)
+    return EtcdCheck(step.key, EtcdTarget.VERSION, EtcdRelation.EQUAL, 0, range_end=step.range_end)
 
 
 def to_judge(transaction: EtcdTransaction) -> list[EtcdCheck]:

@@ -235,7 +235,8 @@ class Kv(WatchedHandle, Generic[V]):
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
-        return Items(self._range(self._item, Bounds.between(start, end), revision, limit, reverse, read))
+        bounds = Bounds.between(start, end)
+        return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
 
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
@@ -243,7 +244,8 @@ class Kv(WatchedHandle, Generic[V]):
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
-        return Items(self._range(self._item, Bounds.with_prefix(prefix), revision, limit, reverse, read))
+        bounds = Bounds.with_prefix(prefix)
+        return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
 
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
@@ -254,8 +256,8 @@ class Kv(WatchedHandle, Generic[V]):
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
         bounds = Bounds.chosen(start, end, prefix)
         return self._range(
-            lambda key, row: (read_key(key), entry_of(self._codec, row)), bounds, revision, limit, reverse,
-            read,
+            lambda key, row: (read_key(key), entry_of(self._codec, row)), bounds, revision, limit=limit,
+            reverse=reverse, read=read,
         )
 
     def items(
@@ -266,16 +268,14 @@ class Kv(WatchedHandle, Generic[V]):
 
     def keys(self, *, revision: int | None = None, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the keys in order; see :meth:`range`."""
-        return Items(
-            self._range(lambda key, _: read_key(key), Bounds(), revision, None, False, read, values=False)
-        )
+        return Items(self._range(lambda key, _: read_key(key), Bounds(), revision, read=read, values=False))
 
     def _item(self, key: bytes, row: bytes) -> tuple[Key, V]:
         return read_key(key), value_of(self._codec, row)
 
     def _range(
-        self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, limit: int | None,
-        reverse: bool, read: ReadLevel | None, *, values: bool = True,
+        self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, *,
+        read: ReadLevel | None, limit: int | None = None, reverse: bool = False, values: bool = True,
     ) -> Ranges[T]:
         return Ranges(
             self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,

@@ -423,7 +423,10 @@ class Log(WatchedHandle, Generic[V]):
         if answer is None:
             return LogInfo()
         first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
-        return LogInfo(first, next, size, entries_max or None, bytes_max or None, age_ms / 1000 or None)
+        return LogInfo(
+            first, next, size, max_entries=entries_max or None, max_bytes=bytes_max or None,
+            max_age=age_ms / 1000 or None,
+        )
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries."""

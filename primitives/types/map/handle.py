@@ -513,7 +513,7 @@ class Map(KeyedHandle[V]):
             raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
         encoded = [encode_key(key) for key in items]
         values = await encode_all(self._port, self._codec.encode, items.values())
-        await send_many(self._port, self._ref, Op.PUT_MANY, to_ttl_ms(ttl), encoded, values)
+        await send_many(self._port, self._ref, Op.PUT_MANY, encoded, values, first=to_ttl_ms(ttl))
 
     def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps true:

@@ -191,7 +191,7 @@ class Multimap(WatchedHandle, Generic[V]):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
         pairs = await encode_all(self._port, lambda item: _pair(self._codec, item), items)
         keys, values = [key for key, _ in pairs], [value for _, value in pairs]
-        answers = await send_many(self._port, self._ref, Op.PUT, None, keys, values)
+        answers = await send_many(self._port, self._ref, Op.PUT, keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
 
     async def remove(self, key: Key, value: V) -> bool:
@@ -226,7 +226,7 @@ class Multimap(WatchedHandle, Generic[V]):
         args = [data, *(len(value) for value in encoded[:end])]
         answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
         rest = encoded[end:]
-        await send_many(self._port, self._ref, Op.PUT, None, [data] * len(rest), rest)
+        await send_many(self._port, self._ref, Op.PUT, [data] * len(rest), rest)
         return int(U64.unpack(answer.result)[0])
 
     async def size(self, *, read: ReadLevel | None = None) -> int:

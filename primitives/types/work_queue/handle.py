@@ -116,7 +116,7 @@ def _info(codec: Codec, id: bytes, row: bytes) -> TaskInfo:
     if state == TaskState.DEAD:
         reason = f"{due} workers were lost while they had it" if due else "its attempts failed"
     value = codec.read(row[INFO.size :])
-    return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session, reason)
+    return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session=session, reason=reason)
 
 
 def _limit_end(limit_ms: int, asked: float, now: float) -> float:
@@ -436,7 +436,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
         lease = self._port.lease(self._ref)
-        return Task(self._port, self._ref, answer.result, lease, retry_ms, until, self._codec)
+        return Task(self._port, self._ref, answer.result, lease, retry_ms, until=until, codec=self._codec)
 
     async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
@@ -463,7 +463,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
         return [
-            Task(self._port, self._ref, one, lease, retry_ms, until, self._codec)
+            Task(self._port, self._ref, one, lease, retry_ms, until=until, codec=self._codec)
             for one in series if one is not None
         ]
 
