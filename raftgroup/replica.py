@@ -96,7 +96,7 @@ class Replica(Ordering):
         ``unsynced``: the stored state may not be durable yet, as after a snapshot, so nothing leaves before
         the next sync. Raises :class:`InvariantViolation` if the hard state does not fit the log."""
         self._state: Final = State(
-            replica_id, membership, hard_state, log, applied, config, random, unsynced
+            replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
         super().__init__(self._state)
 
@@ -264,9 +264,9 @@ class Replica(Ordering):
         s = self._state
         progress = s.progress.values()
         return ReplicaStatus(
-            s.id, s.role, s.term, s.vote, s.leader, s.commit, s.applied, s.log.last,
-            {p.id: p.match for p in progress},
-            tuple(p.id for p in progress if p.state == ProgressState.SNAPSHOT),
+            s.id, s.role, s.term, s.vote, s.leader, commit=s.commit, applied=s.applied, last=s.log.last,
+            match={p.id: p.match for p in progress},
+            snapshot_needed=tuple(p.id for p in progress if p.state == ProgressState.SNAPSHOT),
         )
 
 

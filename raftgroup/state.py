@@ -36,7 +36,9 @@ class State(CommonOptions):
         self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
         applied: Index, config: Config, random: Random, unsynced: bool,
     ) -> None:
-        super().__init__(replica_id, membership, hard_state, log, applied, config, random, unsynced)
+        super().__init__(
+            replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
+        )
         self.last_change = self.log.last
         """No entry after this one that was handed over for writing changes the membership."""
 

@@ -62,7 +62,7 @@ class NoPaxosReplica(Ordering):
     ) -> None:
         """Takes the same arguments as a Raft replica. It neither leads nor sequences the stored view."""
         self._state: Final = State(
-            replica_id, membership, hard_state, log, applied, config, random, unsynced
+            replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
         super().__init__(self._state)
 
@@ -76,9 +76,17 @@ class NoPaxosReplica(Ordering):
         s = self._state
         members = [] if s.leading is None else list(s.leading.members.values())
         return ReplicaStatus(
-            s.id, s.role, s.term, s.vote, s.leader, s.commit, s.applied, s.log.last,
-            {p.id: p.match for p in members}, tuple(p.id for p in members if p.needs_snapshot),
-            NOBODY if s.leading is None else s.leading.sequencer,
+            s.id,
+            s.role,
+            s.term,
+            s.vote,
+            s.leader,
+            commit=s.commit,
+            applied=s.applied,
+            last=s.log.last,
+            match={p.id: p.match for p in members},
+            snapshot_needed=tuple(p.id for p in members if p.needs_snapshot),
+            sequencer=NOBODY if s.leading is None else s.leading.sequencer,
         )
 
     def tick(self, number: int | None = None) -> None:

@@ -131,7 +131,9 @@ class State(CommonOptions):
         self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
         applied: Index, config: Config, random: Random, unsynced: bool,
     ) -> None:
-        super().__init__(replica_id, membership, hard_state, log, applied, config, random, unsynced)
+        super().__init__(
+            replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
+        )
         self.ticks = 0
         self.leading: Leading | None = None
         self.writes: Final[deque[tuple[Term, Index]]] = deque()

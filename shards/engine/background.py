@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
-from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.balancing.balancer import Balancer
 from quorate.shards.engine.jobs.deletions import Deletions
 from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
@@ -15,69 +14,29 @@ from quorate.shards.engine.jobs.machine_digests import Comparisons
 from quorate.shards.engine.jobs.member_changes import MemberChanges
 from quorate.shards.engine.jobs.moves import Moves
 from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
-from quorate.shards.engine.jobs.state_hashes import StateHashes
+from quorate.shards.engine.jobs.state_hashes import Answer, StateHashes
 from quorate.shards.engine.snapshots.snapshots import Snapshots
-from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.interfaces.surroundings import Disk
-from quorate.shards.replica.messages.forwarding import Forwarding
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 
 class Jobs:
     """What leaders do in the background. The jobs themselves are in ``shards/engine/jobs``."""
 
     def __init__(
-        self,
-        node: NodeId,
-        boot_id: bytes,
-        settings: EngineSettings,
-        cluster_view: KnownCluster,
-        local_groups: Groups,
-        forwarding: Forwarding,
-        outbox: Outbox,
-        send: SendRequest,
-        disk: Disk,
-        snapshots: Snapshots,
-        answer_status: Callable[[int, int, list[dict[str, Any]], list[list[int]]], None],
+        self, context: NodeContext, send: SendRequest, *, snapshots: Snapshots, answer_status: Answer,
     ) -> None:
-        groups, connected_peers, levels = local_groups.all, forwarding.connected_peers, forwarding.levels
-        self.lookups: Final = PartitionLookups(cluster_view, local_groups, outbox, send)
-        self.deletions: Final = Deletions(cluster_view, local_groups, outbox, send)
-        self.digests: Final = Comparisons(node, cluster_view, local_groups.touch, outbox, send)
-        self.level_checks: Final = LevelChecks(local_groups, send)
-        self.members: Final = MemberChanges(cluster_view, local_groups, connected_peers, send)
-        self.moves: Final = Moves(cluster_view, local_groups, outbox, settings, send)
-        self.leaderships: Final = LeaderBalancer(
-            node, cluster_view, local_groups, connected_peers, snapshots.sends_to, settings, disk
-        )
-        self.balancer: Final = Balancer(
-            node,
-            cluster_view,
-            groups,
-            connected_peers,
-            outbox.peer,
-            outbox.tell,
-            settings,
-            send,
-            self.members.unfinished,
-        )
-        self.replica_comparisons: Final = ReplicaComparisons(
-            node, cluster_view, groups, boot_id, connected_peers, levels, outbox.alarm, settings, disk, send
-        )
+        self.lookups: Final = PartitionLookups(context, send)
+        self.deletions: Final = Deletions(context, send)
+        self.digests: Final = Comparisons(context, send)
+        self.level_checks: Final = LevelChecks(context, send)
+        self.members: Final = MemberChanges(context, send)
+        self.moves: Final = Moves(context, send)
+        self.leaderships: Final = LeaderBalancer(context, sends_snapshot_to=snapshots.sends_to)
+        self.balancer: Final = Balancer(context, send, unfinished=self.members.unfinished)
+        self.replica_comparisons: Final = ReplicaComparisons(context, send)
         self.state_hashes: Final = StateHashes(
-            node,
-            cluster_view,
-            groups,
-            boot_id,
-            connected_peers,
-            outbox.peer,
-            settings,
-            send,
-            self.replica_comparisons,
-            answer_status,
+            context, send, comparisons=self.replica_comparisons, answer=answer_status
         )
 
     def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:

@@ -14,7 +14,7 @@ from typing import Final
 
 from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.context import NodeContext
 
 _SLACK_DIVISOR: Final = 16
 """Trimming frees this part of the limit at least (1/16), since it has to look at every group."""
@@ -25,16 +25,13 @@ _ENTRY_FACTOR: Final = 4
 class Caches:
     """Trims the caches of a node's groups."""
 
-    __slots__ = ("_budget", "_groups", "_log_bytes_max", "_write")
-
     def __init__(
-        self, budget: CacheBudget, log_bytes_max: int, groups: Groups,
-        write: Callable[[int, list[GroupId]], bool],
+        self, context: NodeContext, *, budget: CacheBudget, write: Callable[[int, list[GroupId]], bool],
     ) -> None:
         """``write`` writes the state of groups at once, and returns whether the store has taken it."""
         self._budget: Final = budget
-        self._log_bytes_max: Final = log_bytes_max
-        self._groups: Final = groups
+        self._log_bytes_max: Final = context.settings.log_cache_bytes
+        self._groups: Final = context.groups
         self._write: Final = write
 
     def tick(self) -> None:

@@ -32,13 +32,11 @@ from quorate.shards.engine.keepalives import WaitingKeepalives
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.watches.group_watches import ended_frame
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.linearizable_reads import LeaseCheck
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin
-from quorate.shards.replica.messages.forwarding import Forwarding
-from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.request_faults import contain
 from quorate.shards.replica.messages.wire import (
     SectionKind,
@@ -50,7 +48,6 @@ from quorate.shards.replica.messages.wire import (
     decode_withdrawn_section,
     section,
 )
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.timing import USUAL, timing_of
 from quorate.shards.replica.telemetry.traces import decode_contexts
 
@@ -61,28 +58,21 @@ _OF_WATCHES: Final = frozenset((FrameKind.WATCH, FrameKind.CREDIT, FrameKind.UNW
 class Dispatch:
     """Dispatches frames and sections. A client's mistake closes only its own connection."""
 
-    __slots__ = (
-        "_access", "_administer", "_ask_hashes", "_audit", "_cluster", "_describe", "_encoded_map",
-        "_forwarding", "_groups", "_node", "_outbox", "_partitions", "_routing", "_sections", "_sent_map",
-        "_sessions", "_status_requests", "_take_watch", "keepalives",
-    )
-
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, outbox: Outbox,
-        sessions: dict[int, bytes], partitions: KnownPartitions, routing: Routing, access: AccessControl,
-        audit: Audit, administer: Callable[[int, Guard, list[Any]], None],
-        watch: Callable[[int, int, bytes], None], describe: Callable[[], dict[str, Any]],
-        ask_hashes: Callable[[int, int, int], None],
+        self, context: NodeContext, *, sessions: dict[int, bytes], partitions: KnownPartitions,
+        routing: Routing, access: AccessControl, audit: Audit,
+        administer: Callable[[int, Guard, list[Any]], None], watch: Callable[[int, int, bytes], None],
+        describe: Callable[[], dict[str, Any]], ask_hashes: Callable[[int, int, int], None],
         sections: Mapping[int, Callable[[int, NodeId, bytes], None]],
     ) -> None:
         """``administer`` and ``watch`` take the frames for administration and watches, and ``sections`` those
         sections that other parts of the node handle, by kind. ``describe`` returns the node's status, and
         ``ask_hashes`` begins to collect the hashes for one."""
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._forwarding: Final = forwarding
-        self._outbox: Final = outbox
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._forwarding: Final = context.forwarding
+        self._outbox: Final = context.outbox
         self._sessions: Final = sessions
         self._partitions: Final = partitions
         self._routing: Final = routing

@@ -18,9 +18,8 @@ from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.engine.throttle import Turns
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.interfaces.settings import EngineSettings
 
 FEW: Final = 16
 """So many groups without a leader need no turns."""
@@ -34,28 +33,11 @@ other, so it cannot depose one."""
 class Elections:
     """The groups of a node that wait for a leader."""
 
-    __slots__ = (
-        "_election_ticks",
-        "_groups",
-        "_helps",
-        "_is_sorted",
-        "_left",
-        "_mine",
-        "_node",
-        "_others",
-        "_present",
-        "_quiet_ticks",
-        "_ticks",
-        "_turns",
-    )
-
-    def __init__(
-        self, node: NodeId, groups: Groups, settings: EngineSettings, present: set[NodeId],
-    ) -> None:
+    def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
         """``present``: this node and the peers that are up, as they come and go."""
-        self._node: Final = node
-        self._groups: Final = groups
-        self._election_ticks = settings.raft.election_ticks
+        self._node: Final = context.node
+        self._groups: Final = context.groups
+        self._election_ticks = context.settings.raft.election_ticks
         self._present: Final = present
         self._mine: dict[GroupId, GroupDriver] = {}
         """Groups for which this node will stand."""

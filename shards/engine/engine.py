@@ -14,8 +14,6 @@ from dataclasses import replace
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.host.levels import Levels as GroupLevels
-from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
@@ -23,37 +21,27 @@ from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.engine.access.audit import Audit, Caller, NoAudit
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
-from quorate.shards.engine.elections import Elections
 from quorate.shards.engine.flushes import Flushes
-from quorate.shards.engine.greetings import Greetings
 from quorate.shards.engine.jobs.hash_scheduler import HashTurns
-from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
-from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.peer_changes import PeerChanges
 from quorate.shards.engine.peer_sections import PeerSections
-from quorate.shards.engine.presence import Presence
-from quorate.shards.engine.quiescence import Resting
 from quorate.shards.engine.registration import Registration
 from quorate.shards.engine.replicas import Replicas
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.serving import Serving
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.ticks import SLEPT_TICKS_MAX, Ticks
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.group.timers import TimerTurns
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Store, StoredReplica
-from quorate.shards.replica.interfaces.surroundings import Clock, Disk, NoProcess, Process, RandomSource
+from quorate.shards.replica.interfaces.surroundings import Clock, NoProcess, Process, RandomSource
 from quorate.shards.replica.messages.congestion import PEER
-from quorate.shards.replica.messages.forwarding import Forwarding
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
-from quorate.shards.replica.system.placement import Founding, Placement
+from quorate.shards.replica.system.placement import Founding
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import USUAL, Timing, timing_of
 from quorate.shards.replica.telemetry.counts import Counts
@@ -64,6 +52,38 @@ TICKS_A_ROUND_MAX: Final = SLEPT_TICKS_MAX + 1
 """After a pause of the process, missed ticks are dropped: messages that waited come first."""
 PAUSE_TICKS: Final = 5
 """A longer pause does not count against leases, since keepalives waited as well."""
+
+
+# Nearly all events are of the next three kinds, which the round tells apart by their class. They are no named
+# tuples, because compiled code builds a plain class several times faster.
+
+
+class ClientFrame:
+    """A frame has arrived from a client."""
+
+    def __init__(self, connection: int, kind: int, payload: bytes) -> None:
+        self.connection: Final = connection
+        self.kind: Final = kind
+        self.payload: Final = payload
+
+
+class PeerFrame:
+    """A frame of sections has arrived from a peer."""
+
+    def __init__(self, node: NodeId, payload: bytes) -> None:
+        self.node: Final = node
+        self.payload: Final = payload
+
+
+class SyncDone:
+    """The store has made all batches up to this one durable."""
+
+    def __init__(self, round_number: int) -> None:
+        self.round_number: Final = round_number
+
+
+Event = ClientFrame | PeerFrame | SyncDone | Callable[[int], None]
+"""A rare event, such as a new connection, is a function that the round calls with the time in ms."""
 
 
 class Engine:
@@ -78,142 +98,80 @@ class Engine:
         """``audit`` records changes by administrators, and refusals. ``state_changed`` is called with each
         new state of the cluster, and ``level_raised`` with each new level, before anything that depends on it
         is written to the store."""
-        process = NoProcess() if process is None else process
-        audit = NoAudit() if audit is None else audit
-        now_ms = clock.monotonic_ms()
         self.node: Final = node
         self.boot_id: Final = boot_id
         self.settings: Final = settings
         self._clock: Final = clock
         self._on_state: Final = state_changed
-        self._process: Final[Process] = process
-        self._inbox: list[tuple[Any, ...]] = []
-
-        # What the parts share.
-        self.counts: Final = Counts(clock, settings.slow_ms)
-        self.journal: Final = Journal(self.counts, now_ms)
-        self.outbox: Final = Outbox(node, settings.answers_early, self.counts)
-        self.forwarding: Final = Forwarding(boot_id)
-        self.disk: Final = Disk()
-        """The node keeps it up to date."""
-        self.quota_use: Final[dict[str, dict[str, int]]] = {}
-        """What the namespaces that have quotas use, by kind, as the node has counted last. Only the leader of
-        group 0 has it."""
-        self.local_groups: Final = Groups()
-        """The groups with a replica on this node."""
-        self.groups: Final = self.local_groups.all
-        self.cluster_view: Final = KnownCluster()
-        """What this node knows of the cluster's state."""
-        self.placement: Final = Placement(node, self.cluster_view)
-        self.writer: Final = StoreWriter(store)
-        partitions: Final = KnownPartitions(node, self.cluster_view, self.groups, self.disk)
-        self.routing: Final = Routing(
-            node, self.cluster_view, self.local_groups, self.forwarding, self.outbox, partitions
-        )
-        local_groups, groups, cluster_view, outbox, send = (
-            self.local_groups,
-            self.groups,
-            self.cluster_view,
-            self.outbox,
-            self.routing.send,
-        )
-        up = self.forwarding.connected_peers
-
-        # One replica after the other.
-        self._timer_turns: Final = TimerTurns()
-        self._group_levels: Final = GroupLevels(LEVEL_MIN, LEVEL_MIN, level_raised)
-        self._replicas: Final = Replicas(
-            self.placement, groups, boot_id, settings, store, self.writer, clock, random, self._timer_turns,
-            self._group_levels, self._opened, self._closed,
-        )
-        self.snapshots: Final = Snapshots(
-            local_groups, boot_id, up, outbox, settings, store, self.writer, self._reopen
-        )
-        self._flushes: Final = Flushes(
-            node, groups, up, self.snapshots.awaited, settings, self.writer, now_ms
-        )
-        self._caches: Final = Caches(
-            self._replicas.budget, settings.log_cache_bytes, local_groups, self._flushes.write_now
-        )
-
-        # Who leads, and who is there.
+        self._process: Final[Process] = NoProcess() if process is None else process
+        self._inbox: list[Event] = []
+        self._proposals: Final[dict[int, Callable[[int, bytes], object]]] = {}
+        """The callback for each record of :meth:`propose`, by request number."""
+        self._proposed = 0
+        now_ms = clock.monotonic_ms()
         self.timing = USUAL
         self._ticks: Final = Ticks(now_ms, settings.tick_ms, settings.raft.heartbeat_ticks)
-        self._presence: Final = Presence(node, up, outbox.peer, settings.raft)
-        self._resting: Final = Resting(local_groups, self._presence.present, settings.tick_ms)
-        self._elections: Final = Elections(node, local_groups, settings, self._presence.present)
-        self._greetings: Final = Greetings(local_groups, self._resting.wake)
-        self._peers: Final = PeerChanges(
-            local_groups,
-            up,
-            self.forwarding,
-            self._presence,
-            self._elections,
-            self._greetings.add,
-            outbox.answer,
-            self.journal.add,
-        )
+        self.counts: Final = Counts(clock, settings.slow_ms)
+        self.journal: Final = Journal(self.counts, now_ms)
+        context = NodeContext(node, boot_id, settings, self.counts)
+        self.outbox: Final = context.outbox
+        self.forwarding: Final = context.forwarding
+        self.disk: Final = context.disk
+        self.cluster_view: Final = context.cluster
+        self.local_groups: Final = context.groups
+        self.groups: Final = context.groups.all
 
-        # What leaders do in the background.
-        self._registration: Final = Registration(node, cluster_view, groups, settings, random, send)
-        self._jobs: Final = Jobs(
-            node,
-            boot_id,
-            settings,
-            cluster_view,
-            local_groups,
-            self.forwarding,
-            outbox,
-            send,
-            self.disk,
-            self.snapshots,
-            self._answer_status,
+        # Replicas and their store.
+        self.writer: Final = StoreWriter(store)
+        self._replicas: Final = Replicas(
+            context, store=store, writer=self.writer, clock=clock, random=random, level_raised=level_raised,
+            opened=self._opened, closed=self._closed,
         )
-        self.moves: Final = self._jobs.moves
-        self._hash_turns: Final = HashTurns(settings.compare_bytes_a_second)
+        self.snapshots: Final = Snapshots(context, store=store, writer=self.writer, reopen=self._reopen)
+        self._flushes: Final = Flushes(
+            context, awaited=self.snapshots.awaited, writer=self.writer, now_ms=now_ms
+        )
+        self._caches: Final = Caches(context, budget=self._replicas.budget, write=self._flushes.write_now)
+        self._hashes: Final = HashTurns(settings.compare_bytes_a_second)
 
-        # Clients and operators.
+        # Requests, and the parts that send and serve them.
+        partitions = KnownPartitions(context)
+        self.routing: Final = Routing(
+            node=node, cluster=context.cluster, groups=context.groups, forwarding=context.forwarding,
+            outbox=context.outbox, partitions=partitions,
+        )
+        send = self.routing.send
+        self._registration: Final = Registration(context, send, random=random)
+        self._jobs: Final = Jobs(context, send, snapshots=self.snapshots, answer_status=self._answer_status)
         self._serving: Final = Serving(
-            node,
-            boot_id,
-            settings,
-            cluster_view,
-            local_groups,
-            self.forwarding,
-            outbox,
-            self.routing,
-            partitions,
-            self.snapshots,
-            self._jobs,
-            self.counts,
-            self.journal,
-            self.quota_use,
-            process,
-            audit,
-            self._figures,
-            self._is_ready,
+            context, routing=self.routing, partitions=partitions, snapshots=self.snapshots, jobs=self._jobs,
+            journal=self.journal, process=self._process, audit=NoAudit() if audit is None else audit,
+            measurements=self._measurements, is_ready=self._is_ready,
         )
-        self.watches: Final = self._serving.watches
-        self._dispatch: Final = self._serving.dispatch
-        self._sections: Final = PeerSections(
-            local_groups, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
-            self._dispatch.section, settings.lost_ppm, random,
-        )
-
-        self._proposals: Final[dict[int, Callable[[int, bytes], object]]] = {}
-        """What takes the answer to each record of :meth:`propose`."""
-        self._proposed = 0
         self._answered: Final[dict[int, Callable[[Origin, bytes], None]]] = {
             **self._jobs.answer_handlers(), **self._serving.answer_handlers(),
             NodePart.PROPOSALS: self._on_proposed,
         }
-        """What takes the answers to the requests of each part of this node."""
-        self._handlers: Final[dict[str, Callable[..., None]]] = {
-            "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
-            "propose": self._on_propose, "up": self._on_up, "down": self._on_down,
-            "opened": self._serving.opened, "closed": self._serving.closed, "proven": self._on_proven,
-            "congestion": self.outbox.congestion.change,
-        }
+
+        # Other nodes.
+        self._peers: Final = PeerChanges(context, self.journal)
+        self._sections: Final = PeerSections(
+            context, presence=self._peers.presence, snapshots=self.snapshots, dispatch=self._serving.dispatch,
+            random=random,
+        )
+
+        # Shortcuts for the round, and for the node around the engine.
+        self.placement: Final = self._replicas.placement
+        self.moves: Final = self._jobs.moves
+        self.leaderships: Final = self._jobs.leaderships
+        self.replica_comparisons: Final = self._jobs.replica_comparisons
+        self.watches: Final = self._serving.watches
+        self.quota_use: Final = self._serving.quota_use
+        self._dispatch: Final = self._serving.dispatch
+        self._timers: Final = self._replicas.timers
+        self._presence: Final = self._peers.presence
+        self._elections: Final = self._peers.elections
+        self._greetings: Final = self._peers.greetings
 
     # --- Replicas -----------------------------------------------------------------------------------
 
@@ -255,16 +213,6 @@ class Engine:
         return self.cluster_view.state
 
     @property
-    def leaderships(self) -> LeaderBalancer:
-        """The job that hands leaderships to other nodes."""
-        return self._jobs.leaderships
-
-    @property
-    def replica_comparisons(self) -> ReplicaComparisons:
-        """The job that compares the replicas of the groups that this node leads."""
-        return self._jobs.replica_comparisons
-
-    @property
     def ready(self) -> bool:
         """Whether the map is known, and the leader of group 0 and of each group with a voter here, and
         whether the cluster knows this node's address and machines."""
@@ -286,7 +234,7 @@ class Engine:
         ]
         return sorted({*behind, *self.snapshots.catching_up()})
 
-    def _figures(self) -> dict[str, Any]:
+    def _measurements(self) -> dict[str, Any]:
         """What this node has counted since its start, for its status."""
         database = self._process.database()
         return {
@@ -296,10 +244,10 @@ class Engine:
             "snapshots": {"sent": self.snapshots.sent, "installed": self.snapshots.installed},
         }
 
-    def _reopen(self, stored: StoredReplica, former: GroupDriver) -> GroupDriver:
+    def _reopen(self, stored: StoredReplica, previous: GroupDriver) -> GroupDriver:
         """Reopens a replica whose state a snapshot has replaced, from what is stored now."""
-        driver = self._replicas.open(stored, former)
-        self._hash_turns.reopened(driver)
+        driver = self._replicas.open(stored, previous)
+        self._hashes.reopened(driver)
         return driver
 
     def _opened(self, driver: GroupDriver, stored: StoredReplica) -> None:
@@ -315,8 +263,8 @@ class Engine:
         self.local_groups.awake.pop(group, None)
         self._elections.closed(group)
         self._greetings.closed(group)
-        self._hash_turns.closed(group)
-        self._timer_turns.closed(group)
+        self._hashes.closed(group)
+        self._timers.closed(group)
         self._flushes.closed(group)
         self.snapshots.closed(group)
         self._jobs.members.closed(group)
@@ -326,49 +274,49 @@ class Engine:
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels = OWN_LEVELS) -> None:
         """A peer has connected. ``boot_id`` changes with each start of its node. ``levels``: the feature
         levels that the peer knows."""
-        self._inbox.append(("up", node, boot_id, levels))
+        self._inbox.append(lambda now_ms: self._on_up(now_ms, node, boot_id, levels))
 
     def peer_down(self, node: NodeId) -> None:
         """A peer's connection is lost."""
-        self._inbox.append(("down", node))
+        self._inbox.append(lambda now_ms: self._on_down(now_ms, node))
 
     def peer_congested(self, node: NodeId, is_congested: bool) -> None:
         """Too many answers wait for a peer's connection, or no longer."""
-        self._inbox.append(("congestion", node, PEER, is_congested))
+        self._inbox.append(lambda now_ms: self.outbox.congestion.change(node, PEER, is_congested))
 
     def peer_sections(self, node: NodeId, payload: bytes) -> None:
         """A frame with sections arrived from a peer. If they violate the protocol, the round's effects name
         the peer."""
-        self._inbox.append(("sections", node, payload))
+        self._inbox.append(PeerFrame(node, payload))
 
     def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
         """Asks group 0 to log a record. ``answered`` gets the code and the result, in a later round."""
-        self._inbox.append(("propose", record, answered))
+        self._inbox.append(lambda now_ms: self._on_propose(record, answered))
 
     def client_opened(self, connection: int, caller: Caller) -> None:
         """A client's handshake is complete. Connections are numbered from 0, and no number is used twice in a
         boot."""
-        self._inbox.append(("opened", connection, caller))
+        self._inbox.append(lambda now_ms: self._serving.opened(connection, caller))
 
     def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
         """A frame arrived from a client, after its handshake."""
-        self._inbox.append(("frame", connection, kind, payload))
+        self._inbox.append(ClientFrame(connection, kind, payload))
 
     def client_congested(self, connection: int, is_congested: bool) -> None:
         """Too many answers wait for a client's connection, or no longer."""
-        self._inbox.append(("congestion", self.node, connection, is_congested))
+        self._inbox.append(lambda now_ms: self.outbox.congestion.change(self.node, connection, is_congested))
 
     def client_closed(self, connection: int) -> None:
         """A client's connection is closed."""
-        self._inbox.append(("closed", connection))
+        self._inbox.append(lambda now_ms: self._serving.closed(connection))
 
     def sync_done(self, round_number: int) -> None:
         """Everything written up to ``round_number`` is durable."""
-        self._inbox.append(("synced", round_number))
+        self._inbox.append(SyncDone(round_number))
 
     def proven(self, round_number: int) -> None:
         """With ``shares_store``: no other process had taken the store when ``round_number`` was written."""
-        self._inbox.append(("proven", round_number))
+        self._inbox.append(lambda now_ms: self._on_proven(round_number))
 
     # --- The round ----------------------------------------------------------------------------------
 
@@ -389,7 +337,14 @@ class Engine:
             self._tick(now_ms)  # Before the event that woke the node, which may begin a timeout.
         inbox, self._inbox = self._inbox, []
         for event in inbox:
-            self._handlers[event[0]](now_ms, *event[1:])
+            if isinstance(event, ClientFrame):
+                self._dispatch.frame(now_ms, event.connection, event.kind, event.payload)
+            elif isinstance(event, PeerFrame):
+                self._on_sections(now_ms, event.node, event.payload)
+            elif isinstance(event, SyncDone):
+                self._on_synced(event.round_number)
+            else:
+                event(now_ms)
         self._dispatch.begin_keepalives(now_ms)
         if self.outbox.congestion.may_resume:
             for origin, group, record in self.outbox.congestion.resumed():
@@ -425,7 +380,7 @@ class Engine:
                 self.snapshots.round(now_ms)
             if not self.writer.is_stalled and not self.moves.is_idle:
                 self.moves.round(now_ms)
-        hashed = self._hash_turns.advance(now_ms)
+        hashed = self._hashes.advance(now_ms)
         if hashed is not None:
             self._jobs.state_hashes.send(*hashed)
         self._take_internal_answers()
@@ -450,7 +405,7 @@ class Engine:
         self.journal.tick(now_ms, is_disk_full=bool(self.disk.shortage))
         counted = min(ticks, TICKS_A_ROUND_MAX)
         self._elections.tick(now_ms, counted)
-        self._resting.settle(now_ms)
+        self._peers.quiescence.settle(now_ms)
         for _ in range(counted):
             for driver in self.local_groups.awake.values():
                 driver.tick(now_ms, self._ticks.number)
@@ -458,13 +413,13 @@ class Engine:
         for node in self._presence.tick(counted):
             self._peers.silent(node)
         active = self.local_groups.active
-        for driver in self._resting.take_due(now_ms):
+        for driver in self._peers.quiescence.take_due(now_ms):
             active[driver.group] = driver
         for driver in self.local_groups.awake.values():
             if not driver.is_idle(now_ms):
                 active[driver.group] = driver
         if not self.writer.is_stalled:
-            self._resting.release(now_ms)
+            self._peers.quiescence.release(now_ms)
         for driver in self.watches.drivers():
             active[driver.group] = driver
         self._caches.tick()
@@ -482,16 +437,14 @@ class Engine:
     ) -> dict[GroupId, GroupDriver]:
         """Collects from each active group what to send and write. Sends the messages that need no sync, and
         writes one batch for all groups."""
-        active, self.local_groups.active = (
-            self.local_groups.active,
-            {},
-        )  # From now on others wait for the next round.
+        # A group that is touched from here on waits for the next round.
+        active, self.local_groups.active = self.local_groups.active, {}
         stalled = self.writer.is_stalled
         batch = self.writer.batch()
         waits: list[SyncWait] = []
         for driver in active.values():
             if driver.is_resting:
-                self._resting.wake(now_ms, driver)
+                self._peers.quiescence.wake(now_ms, driver)
             wait = driver.advance(now_ms, self.outbox, batch, stalled)
             if wait is not None:
                 waits.append(wait)
@@ -537,7 +490,7 @@ class Engine:
             if driver.has_more(now_ms):
                 self.local_groups.touch(driver)
         self.counts.settle()
-        self._pass_turn_on()
+        self._schedule_timers()
         if self.watches.streams:
             self.watches.round(now_ms, active)
         system = active.get(SYSTEM_GROUP)
@@ -550,7 +503,7 @@ class Engine:
     def _state_changed(self, now_ms: int) -> None:
         """The cluster's state has changed."""
         if self.cluster is not None:
-            self._group_levels.follow(self.cluster.level, self.cluster.former_level)
+            self._replicas.levels.follow(self.cluster.level, self.cluster.former_level)
             if self._on_state is not None:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)
@@ -577,11 +530,11 @@ class Engine:
         self._elections.retime(config.election_ticks)
         self._ticks.heartbeat_ticks = config.heartbeat_ticks
 
-    def _pass_turn_on(self) -> None:
+    def _schedule_timers(self) -> None:
         """Ends the turn of a group whose timers were applied, or that has none to fire."""
-        holder = self._timer_turns.holder
+        holder = self._timers.holder
         if holder is None or not self.groups[holder].applying.firing:
-            following = self._timer_turns.pass_on()
+            following = self._timers.pass_on()
             if following is not None:
                 self.local_groups.touch(self.groups[following])
 
@@ -591,7 +544,7 @@ class Engine:
             for driver in active.values():
                 if driver.applying.must_flush and not driver.applying.is_dirty:
                     driver.applying.begin_hashes()
-                    self._hash_turns.add(driver)
+                    self._hashes.add(driver)
                     self.local_groups.touch(driver)
 
     def _take_internal_answers(self) -> None:
@@ -622,7 +575,7 @@ class Engine:
         at_ms = min(self._ticks.wake_ms, self._flushes.due_ms)  # Compiled, min() is quick only for two.
         at_ms = min(at_ms, self._dispatch.keepalives.due_ms)
         wait_ms = max(0, min(at_ms, self.moves.due_ms) - now_ms)
-        hash_ms = self._hash_turns.wake_in_ms(now_ms)
+        hash_ms = self._hashes.wake_in_ms(now_ms)
         if hash_ms is not None:
             wait_ms = min(wait_ms, hash_ms)
         return wait_ms if self.snapshots.is_idle else min(wait_ms, self.snapshots.wake_in_ms(now_ms))
@@ -648,16 +601,16 @@ class Engine:
         self._peers.down(now_ms, node)
         self.outbox.congestion.closed(node, PEER)
 
-    def _on_proven(self, now_ms: int, round_number: int) -> None:
+    def _on_proven(self, round_number: int) -> None:
         self.writer.prove(round_number)
         self._continue_synced()
 
-    def _on_synced(self, now_ms: int, round_number: int) -> None:
+    def _on_synced(self, round_number: int) -> None:
         self.writer.synced(round_number)
         self._continue_synced()
         self.snapshots.synced()
 
-    def _on_propose(self, now_ms: int, record: bytes, answered: Callable[[int, bytes], object]) -> None:
+    def _on_propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
         self._proposed += 1
         self._proposals[self._proposed] = answered
         self.routing.send(NodePart.PROPOSALS, self._proposed, SYSTEM_GROUP, record)

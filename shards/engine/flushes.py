@@ -11,14 +11,14 @@ it, and only this tells a damaged record at the end of the log from one that was
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Set
 from typing import Final
 
-from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.engine.ticks import NEVER_MS
+from quorate.primitives.wire.ids import GroupId
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Batch
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 from quorate.shards.storage.store.store_writer import StoreWriter
 
 _WRITTEN_A_ROUND: Final = 512
@@ -31,20 +31,14 @@ _PACE_PARTS: Final = 8
 class Flushes:
     """Decides when each group of a node is written."""
 
-    __slots__ = (
-        "_awaited", "_bytes_max", "_connected", "_cut_at_ms", "_due", "_groups", "_interval_ms", "_log_times",
-        "_settings", "_uncut", "_writer",
-    )
-
     def __init__(
-        self, node: NodeId, groups: dict[GroupId, GroupDriver], connected_peers: Mapping[NodeId, bytes],
-        awaited: Callable[[], Set[GroupId]], settings: EngineSettings, writer: StoreWriter, now_ms: int,
+        self, context: NodeContext, *, awaited: Callable[[], Set[GroupId]], writer: StoreWriter, now_ms: int,
     ) -> None:
         """``awaited`` returns the groups that a snapshot waits for."""
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
+        self._groups: Final = context.groups.all
+        self._connected: Final = context.connected_peers
         self._awaited: Final = awaited
-        self._settings: Final = settings
+        self._settings: Final = context.settings
         self._writer: Final = writer
         self._due: Final[dict[GroupId, int]] = {}
         """Groups with unwritten changes, and when each is due, in order."""
@@ -52,7 +46,7 @@ class Flushes:
         self._cut_at_ms = now_ms
         self._uncut: Final[dict[GroupId, None]] = {}
         """Groups whose log may have to be cut, since they have changed or do not rest."""
-        parts = _PACE_PARTS + node % _PACES
+        parts = _PACE_PARTS + context.node % _PACES
         self._interval_ms: Final = self._settings.flush_interval_ms * parts // _PACE_PARTS
         self._bytes_max: Final = self._settings.flush_bytes * parts // _PACE_PARTS
 

@@ -19,8 +19,6 @@ from quorate.shards.replica.group.groups import Groups
 class Greetings:
     """The groups at rest that are led here and have to greet a node."""
 
-    __slots__ = ("_groups", "_turns", "_waiting", "_wake")
-
     def __init__(self, groups: Groups, wake: Callable[[int, GroupDriver], None]) -> None:
         self._groups: Final = groups
         self._wake: Final = wake

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.router.wire.frames import split_patience
-from quorate.shards.engine.ticks import NEVER_MS
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 
 WAITING_MAX: Final = 512
 """More would make the round long that takes them all."""

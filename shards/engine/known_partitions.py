@@ -7,13 +7,12 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.catalog import decode_found, lookup_id_query, lookup_query
-from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.ids import SLOTS, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command, Query, decode_answer, encode_answer
 from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable
-from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.interfaces.surroundings import Disk, Shortage
-from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.replica.system.node_labels import machines_of_all
 from quorate.shards.replica.system.quotas import Over, of_quotas, refusals
 from quorate.shards.replica.system.state import ClusterState, Member
@@ -25,17 +24,11 @@ HAND_OVER_MS: Final = 500
 class KnownPartitions:
     """Keeps the table by which groups check requests up to date."""
 
-    __slots__ = (
-        "_cluster", "_disk", "_followed", "_groups", "_members", "_node", "_quotas", "_settings", "_table",
-    )
-
-    def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: dict[GroupId, GroupDriver], disk: Disk,
-    ) -> None:
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._disk: Final = disk
+    def __init__(self, context: NodeContext) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._disk: Final = context.disk
         self._table: Final = PartitionTable(
             self._count_partitions, self._exists_name, self._would_wait, self._ask
         )

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
-from quorate.shards.engine.snapshots.wire import Reply, decode_reply, decode_snapshot
+from quorate.shards.engine.dispatch import Dispatch
+from quorate.shards.engine.presence import Presence
+from quorate.shards.engine.snapshots.snapshots import Snapshots
+from quorate.shards.engine.snapshots.wire import decode_reply, decode_snapshot
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.interfaces.surroundings import Disk, RandomSource, Shortage
+from quorate.shards.replica.interfaces.surroundings import RandomSource, Shortage
 from quorate.shards.replica.messages.wire import (
     SECTION_HEADER_BYTES,
     SectionKind,
@@ -23,25 +25,17 @@ from quorate.shards.replica.messages.wire import (
 class PeerSections:
     """Takes frames of sections from peers."""
 
-    __slots__ = ("_disk", "_groups", "_lives", "_lost_ppm", "_others", "_random", "_take_part", "_take_reply")
-
     def __init__(
-        self, groups: Groups, disk: Disk, lives: Callable[[NodeId], None],
-        take_part: Callable[[int, NodeId, GroupDriver, Message, bytes], None],
-        take_reply: Callable[[int, NodeId, Reply], None],
-        others: Callable[[int, NodeId, int, bytes], object], lost_ppm: int, random: RandomSource,
+        self, context: NodeContext, *, presence: Presence, snapshots: Snapshots, dispatch: Dispatch,
+        random: RandomSource,
     ) -> None:
-        """``lives`` takes a node's sign of life, ``take_part`` a part of a snapshot, ``take_reply`` the reply
-        to one, and ``others`` the sections that are about neither consensus nor snapshots. ``lost_ppm``: see
-        ``EngineSettings``."""
-        self._lost_ppm: Final = lost_ppm
+        self._lost_ppm: Final = context.settings.lost_ppm
         self._random: Final = random
-        self._groups: Final = groups
-        self._disk: Final = disk
-        self._lives: Final = lives
-        self._take_part: Final = take_part
-        self._take_reply: Final = take_reply
-        self._others: Final = others
+        self._groups: Final = context.groups
+        self._disk: Final = context.disk
+        self._presence: Final = presence
+        self._snapshots: Final = snapshots
+        self._dispatch: Final = dispatch
 
     def take(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Takes a frame. Raises ProtocolError and ValueError if it violates the protocol."""
@@ -58,15 +52,15 @@ class PeerSections:
     def _section(self, now_ms: int, node: NodeId, kind: int, payload: bytes) -> None:
         if kind == SectionKind.HEARTBEATS:
             if not payload:
-                self._lives(node)
+                self._presence.lives(node)
             for group, message in decode_beats(payload):
                 self._step(node, group, message)
         elif kind == SectionKind.SNAPSHOT:
             self._snapshot(now_ms, node, payload)
         elif kind == SectionKind.SNAPSHOT_REPLY:
-            self._take_reply(now_ms, node, decode_reply(payload))
+            self._snapshots.on_reply(now_ms, node, decode_reply(payload))
         else:
-            self._others(now_ms, node, kind, payload)
+            self._dispatch.section(now_ms, node, kind, payload)
 
     def _step(self, node: NodeId, group: GroupId, message: Message) -> None:
         driver = self._groups.all.get(group)
@@ -98,4 +92,4 @@ class PeerSections:
             driver.leadership.nodes.setdefault(message.sender, node)
             driver.step(message)
             self._groups.active[group] = driver
-            self._take_part(now_ms, node, driver, message, part)
+            self._snapshots.on_part(now_ms, node, driver, message, part)

@@ -7,13 +7,12 @@ led wake and elect another leader.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Config
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.requests import SendToPeer
 from quorate.shards.replica.messages.wire import SectionKind, section
 
 SIGN_OF_LIFE: Final = section(SectionKind.HEARTBEATS, b"")
@@ -23,15 +22,11 @@ SIGN_OF_LIFE: Final = section(SectionKind.HEARTBEATS, b"")
 class Presence:
     """The peers of a node that are connected and not silent."""
 
-    __slots__ = ("_config", "_connected", "_send", "_silence", "_unsent_ticks", "present")
-
-    def __init__(
-        self, node: NodeId, connected_peers: Mapping[NodeId, bytes], send: SendToPeer, config: Config
-    ) -> None:
-        self._connected: Final = connected_peers
-        self._send: Final = send
-        self._config = config
-        self.present: Final[set[NodeId]] = {node}
+    def __init__(self, context: NodeContext) -> None:
+        self._connected: Final = context.connected_peers
+        self._send: Final = context.outbox.peer
+        self._config = context.settings.raft
+        self.present: Final[set[NodeId]] = {context.node}
         """They, and this node."""
         self._silence: Final[dict[NodeId, int]] = {}
         """Ticks since something came from each connected peer that gives signs of life."""

@@ -14,8 +14,8 @@ from collections import deque
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 
 KEPT_MS: Final = 30_000
 """A group at rest keeps its state in memory for this time after it was used."""
@@ -26,13 +26,11 @@ RELEASED_A_TICK: Final = 1000
 class Resting:
     """Lets the groups of a node rest, and wakes them."""
 
-    __slots__ = ("_due", "_groups", "_present", "_tick_ms", "_used")
-
-    def __init__(self, groups: Groups, present: set[NodeId], tick_ms: int) -> None:
+    def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
         """``present``: this node and the peers that are there, as they come and go."""
-        self._groups: Final = groups
+        self._groups: Final = context.groups
         self._present: Final = present
-        self._tick_ms: Final = tick_ms
+        self._tick_ms: Final = context.settings.tick_ms
         self._due: list[tuple[int, GroupId]] = []
         """When groups at rest have a timer or lease that may expire."""
         self._used: deque[tuple[int, GroupDriver]] = deque()

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
-from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.surroundings import RandomSource
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.node_labels import Labels, whole_labels
 from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
 from quorate.shards.replica.system.records import found_record, member_record, node_record
@@ -30,19 +27,11 @@ founds the cluster with the lowest level, which ``quorate cluster upgrade`` can 
 class Registration:
     """This node's own records in group 0."""
 
-    __slots__ = (
-        "_cluster", "_founding", "_founding_ticks", "_groups", "_labels", "_node", "_own", "_random",
-        "_send_request", "_settings", "_ticks",
-    )
-
-    def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        settings: EngineSettings, random: RandomSource, send_request: SendRequest,
-    ) -> None:
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._settings: Final = settings
+    def __init__(self, context: NodeContext, send_request: SendRequest, *, random: RandomSource) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._settings: Final = context.settings
         self._random: Final = random
         self._send_request: Final = send_request
         self._founding: Founding | None = None

@@ -14,12 +14,13 @@ from typing import Final
 from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.tables import CacheBudget
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Config, ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.timers import TimerTurns
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, Store, StoredReplica
 from quorate.shards.replica.interfaces.surroundings import Clock, RandomSource
 from quorate.shards.replica.system.orderings import open_replica
@@ -34,37 +35,30 @@ CREATED_A_ROUND: Final = 16
 
 
 class Replicas:
-    """Opens, creates and destroys the replicas of a node. """
-
-    __slots__ = (
-        "_boot_id", "_clock", "_closed", "_destroying", "_groups", "_levels", "_missing", "_opened",
-        "_placement", "_random", "_settings", "_store", "_timer_turns", "_tombstones", "_writer", "_younger",
-        "budget", "config",
-    )
+    """Opens, creates and destroys the replicas of a node."""
 
     def __init__(
-        self, placement: Placement, groups: dict[GroupId, GroupDriver], boot_id: bytes,
-        settings: EngineSettings, store: Store, writer: StoreWriter, clock: Clock, random: RandomSource,
-        timer_turns: TimerTurns, levels: Levels, opened: Callable[[GroupDriver, StoredReplica], None],
+        self, context: NodeContext, *, store: Store, writer: StoreWriter, clock: Clock, random: RandomSource,
+        level_raised: Callable[[int], object] | None, opened: Callable[[GroupDriver, StoredReplica], None],
         closed: Callable[[GroupDriver], None],
     ) -> None:
         """``opened`` is called with each driver after it is in ``groups``, and with what it was opened from;
         ``closed`` after it was removed there because its replica is destroyed."""
-        self._groups: Final = groups
-        self._boot_id: Final = boot_id
-        self._settings: Final = settings
-        self._placement: Final = placement
+        self._groups: Final = context.groups.all
+        self._boot_id: Final = context.boot_id
+        self._settings: Final = context.settings
+        self.placement: Final = Placement(context.node, context.cluster)
         self._store: Final = store
         self._writer: Final = writer
         self._clock: Final = clock
         self._random: Final = random
-        self._timer_turns: Final = timer_turns
-        self._levels: Final = levels
+        self.timers: Final = TimerTurns()
+        self.levels: Final = Levels(LEVEL_MIN, LEVEL_MIN, level_raised)
         self._opened: Final = opened
         self._closed: Final = closed
-        self.budget: Final = CacheBudget(settings.cache_bytes)
+        self.budget: Final = CacheBudget(context.settings.cache_bytes)
         """The memory for the caches of all groups."""
-        self.config = settings.raft
+        self.config = context.settings.raft
         """That of all replicas, with the cluster's timing."""
         self._tombstones: Final = dict(store.tombstones())
         self._destroying: dict[GroupId, int] = {}
@@ -81,43 +75,51 @@ class Replicas:
         for stored in replicas:
             driver = self.open(stored)
             if driver.group == SYSTEM_GROUP:  # It comes first, and knows the protocol of the others.
-                self._placement.refresh(driver.applier)
+                self.placement.refresh(driver.applier)
         return replicas
 
     def form(self, founding: Founding) -> None:
         """Creates this node's replica of group 0 when the cluster is founded. Does nothing if it exists."""
-        stored = self._placement.form(founding)
+        stored = self.placement.form(founding)
         if SYSTEM_GROUP not in self._groups:
             driver = self._create([MissingReplica(stored, [], False)])[0]
-            if self._placement.node == founding.nodes[0].id:
+            if self.placement.node == founding.nodes[0].id:
                 driver.preferred_until_ms = self._clock.monotonic_ms() + PREFERRED_MS
         self._update_nodes()
 
     def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> None:
         """Creates this node's replica of group 0, an empty learner, in a cluster that exists."""
-        stored = self._placement.join(replica, nodes)
+        stored = self.placement.join(replica, nodes)
         if SYSTEM_GROUP not in self._groups:
             self._create([MissingReplica(stored, [], False)])
         self._update_nodes()
 
-    def open(self, stored: StoredReplica, former: GroupDriver | None = None) -> GroupDriver:
-        """Opens a replica from what is stored. ``former``: the driver whose state a snapshot has replaced."""
+    def open(self, stored: StoredReplica, previous: GroupDriver | None = None) -> GroupDriver:
+        """Opens a replica from what is stored. ``previous``: the driver whose state a snapshot has
+        replaced."""
         group = stored.identity.group
         hard_state = stored.hard_state
         if hard_state.commit < stored.applied:  # The saved commit index may trail.
             hard_state = hard_state._replace(commit=stored.applied)
         replica = open_replica(
-            self._placement.ordering(group), stored.identity.replica, stored.membership, hard_state,
-            self._store.log(group), stored.applied, self.config, self._random, unsynced=former is not None,
+            ordering=self.placement.ordering(group),
+            replica=stored.identity.replica,
+            membership=stored.membership,
+            hard_state=hard_state,
+            log=self._store.log(group),
+            applied=stored.applied,
+            config=self.config,
+            random=self._random,
+            unsynced=previous is not None,
         )
-        nodes = self._placement.nodes_of(group)
+        nodes = self.placement.nodes_of(group)
         driver = GroupDriver(
-            self._placement.node, stored, replica, None, self._store, nodes, former, self._timer_turns, self,
-            self._levels,
+            self.placement.node, stored, replica, applier=None, store=self._store, nodes=nodes,
+            previous=previous, timers=self.timers, opener=self, levels=self.levels,
         )
         driver.reads_need_sync = self._settings.shares_store
         driver.reads.follower.patience = self._patience()
-        if former is None:
+        if previous is None:
             driver.reads.follower.number_from(int.from_bytes(self._boot_id[:8], "big"))
         if stored.membership.incoming == (stored.identity.replica,):
             # No other replica can lead, so there is nothing to wait for.
@@ -139,8 +141,8 @@ class Replicas:
     def open_state(self, group: GroupId, epoch: int) -> Applier:
         """Opens a group's state from the store."""
         limits = _SYSTEM_LIMITS if group == SYSTEM_GROUP else _LIMITS
-        rows, machines = self._store.state(group, epoch), self._placement.machines(group)
-        return Applier(group, rows, machines, limits=limits, levels=self._levels, budget=self.budget)
+        rows, machines = self._store.state(group, epoch), self.placement.machines(group)
+        return Applier(group, rows, machines, limits=limits, levels=self.levels, budget=self.budget)
 
     def _create(self, wanted: Sequence[MissingReplica]) -> list[GroupDriver]:
         """Creates replicas. Everything that they start from is written at once, before they send anything."""
@@ -167,7 +169,7 @@ class Replicas:
             driver = self._groups.get(group)
             if driver is not None and group != SYSTEM_GROUP:
                 self._check(driver, ReplicaIdentity(group, driver.replica.id))
-        for missing in self._placement.missing(self._groups):
+        for missing in self.placement.missing(self._groups):
             self._missing[missing.stored.identity.group] = missing
         self.create_next(now_ms)
         self._update_nodes()
@@ -184,7 +186,7 @@ class Replicas:
             missing = self._missing.pop(group)
             replica = missing.stored.identity.replica
             is_gone = replica <= self._tombstones.get(group, 0) or group in self._destroying
-            if not is_gone and self._placement.lists(missing.stored.identity):
+            if not is_gone and self.placement.lists(missing.stored.identity):
                 wanted.append(missing)
         for driver, missing in zip(self._create(wanted), wanted, strict=True):
             if missing.leads_first:
@@ -192,15 +194,15 @@ class Replicas:
 
     def _changed(self) -> list[GroupId]:
         """The groups with a replica here whose placement may have changed."""
-        groups, changed = self._groups, self._placement.changed
+        groups, changed = self._groups, self.placement.changed
         return list(groups) if changed is None else [group for group in changed if group in groups]
 
     def _check(self, driver: GroupDriver, identity: ReplicaIdentity) -> None:
         """Destroys a replica that the state does not list, unless the state is older than the replica."""
         self._younger.pop(identity.group, None)
-        if self._placement.lists(identity):
+        if self.placement.lists(identity):
             return
-        if self._placement.is_older_than(identity.replica):
+        if self.placement.is_older_than(identity.replica):
             self._younger[identity.group] = None
         else:
             self._destroy(driver, identity)
@@ -224,10 +226,10 @@ class Replicas:
             written = self._writer.written
             self._destroying = {group: at for group, at in self._destroying.items() if at > written}
             if not self._destroying:
-                self._placement.changed = None
+                self.placement.changed = None
                 self.state_changed(now_ms)
 
     def _update_nodes(self) -> None:
         """Updates the nodes of the replicas of groups that have changed."""
         for group in self._changed():
-            self._groups[group].leadership.nodes = self._placement.nodes_of(group)
+            self._groups[group].leadership.nodes = self.placement.nodes_of(group)

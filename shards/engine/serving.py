@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.access.audit import Audit, Caller, note_quota
 from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.access.control import AccessControl
@@ -22,15 +21,10 @@ from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.watches.node_watches import NodeWatches
-from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.surroundings import Process
-from quorate.shards.replica.messages.forwarding import Forwarding
-from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.wire import SectionKind
-from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
 
 
@@ -38,113 +32,71 @@ class Serving:
     """Access control, watches, status and administration, and the dispatch of requests to them."""
 
     def __init__(
-        self,
-        node: NodeId,
-        boot_id: bytes,
-        settings: EngineSettings,
-        cluster_view: KnownCluster,
-        local_groups: Groups,
-        forwarding: Forwarding,
-        outbox: Outbox,
-        routing: Routing,
-        partitions: KnownPartitions,
-        snapshots: Snapshots,
-        jobs: Jobs,
-        counts: Counts,
-        journal: Journal,
-        quota_use: dict[str, dict[str, int]],
-        process: Process,
-        audit: Audit,
-        figures: Callable[[], dict[str, Any]],
-        is_ready: Callable[[], bool],
+        self, context: NodeContext, *, routing: Routing, partitions: KnownPartitions, snapshots: Snapshots,
+        jobs: Jobs, journal: Journal, process: Process, audit: Audit,
+        measurements: Callable[[], dict[str, Any]], is_ready: Callable[[], bool],
     ) -> None:
-        groups, connected_peers, levels, send = (
-            local_groups.all,
-            forwarding.connected_peers,
-            forwarding.levels,
-            routing.send,
-        )
-        self._node: Final = node
-        self._congestion: Final = outbox.congestion
-        self._forwarding: Final = forwarding
-        self._clients: Final = Clients(process.client)
-        outbox.over_quota = lambda connection, text: note_quota(audit, self._clients.caller(connection), text)
-        self.watches: Final = NodeWatches(
-            local_groups, outbox, settings, self._clients.name_of, self._clients.caller, partitions.over, send
-        )
-        status: Final = Status(
-            node,
-            cluster_view,
-            groups,
-            connected_peers,
-            levels,
-            self._clients.callers,
-            figures,
-            snapshots.describe,
-            jobs.replica_comparisons.differing,
-            is_ready,
-        )
+        self._context: Final = context
+        self.quota_use: Final[dict[str, dict[str, int]]] = {}
+        """The usage of each namespace with a quota, by kind. Only the leader of group 0 counts it."""
+        clients = Clients(process.client)
+        self._clients: Final = clients
+        context.outbox.over_quota = lambda number, text: note_quota(audit, clients.caller(number), text)
+        self.watches: Final = NodeWatches(context, routing.send, clients=clients, over=partitions.over)
         self.access: Final = AccessControl(
-            node,
-            cluster_view,
-            groups,
-            connected_peers,
-            outbox,
-            forwarding.withdraw,
-            routing.route,
-            send,
-            audit,
-            self._ask,
+            context, routing.send, route=routing.route, audit=audit, ask=self._ask
         )
-        self._audited: Final = AuditedRequests(cluster_view, audit)
-        under_way: Final = UnderWay(
-            node, boot_id, outbox.client, outbox.peer, outbox.alarm, self._audited.answered
+        self._audited: Final = AuditedRequests(context.cluster, audit)
+        status = Status(
+            node=context.node, cluster=context.cluster, groups=context.groups.all,
+            connected_peers=context.connected_peers, levels=context.forwarding.levels,
+            callers=clients.callers, figures=measurements, snapshots=snapshots.describe,
+            differing=jobs.replica_comparisons.differing, is_ready=is_ready,
         )
-        self._admin: Final = Administration(
-            node,
-            cluster_view,
-            local_groups,
-            connected_peers,
-            routing.next_nodes,
-            send,
-            self.access.administration,
-            self._audited.begin,
-            under_way,
-            GroupAdministration(
-                node, local_groups.touch, outbox, snapshots.backups.ask, under_way.wait, under_way.reply
-            ),
-            ClusterAdministration(
-                node,
-                cluster_view,
-                connected_peers,
-                levels,
-                jobs.balancer.observations,
-                jobs.balancer.is_busy,
-                quota_use,
-                process.database,
-            ),
-            Observation(
-                cluster_view,
-                groups,
-                boot_id,
-                self._clients,
-                process,
-                status.describe,
-                journal.describe,
-                counts.busiest.lately,
-                connected_peers=connected_peers,
-                note_cut=jobs.leaderships.note_cut,
-            ),
+        self._admin: Final[Administration] = self._create_admin(
+            routing=routing, snapshots=snapshots, jobs=jobs, journal=journal, process=process, status=status
         )
         self.dispatch: Final = Dispatch(
-            node, cluster_view, local_groups, forwarding, outbox, self._clients.sessions, partitions,
-            routing, self.access, audit, self._admin.frame, self.watches.frame, status.describe,
-            jobs.state_hashes.ask,
-            {
+            context, sessions=clients.sessions, partitions=partitions, routing=routing, access=self.access,
+            audit=audit, administer=self._admin.frame, watch=self.watches.frame, describe=status.describe,
+            ask_hashes=jobs.state_hashes.ask,
+            sections={
                 SectionKind.ADMIN: self._admin.section, SectionKind.ADMIN_REPLY: self._admin.replied,
                 SectionKind.REPORT_ASK: jobs.balancer.asked, SectionKind.REPORT: jobs.balancer.reported,
                 SectionKind.HASH: jobs.state_hashes.on_section,
             },
+        )
+
+    def _create_admin(
+        self, *, routing: Routing, snapshots: Snapshots, jobs: Jobs, journal: Journal, process: Process,
+        status: Status,
+    ) -> Administration:
+        context = self._context
+        node, cluster, groups, outbox = context.node, context.cluster, context.groups, context.outbox
+        under_way = UnderWay(
+            node=node, boot_id=context.boot_id, send_to_client=outbox.client, send_to_peer=outbox.peer,
+            alarm=outbox.alarm, audited=self._audited.answered,
+        )
+        of_groups = GroupAdministration(
+            node=node, touch=groups.touch, outbox=outbox, read_backup=snapshots.backups.ask,
+            wait=under_way.wait, reply=under_way.reply,
+        )
+        of_cluster = ClusterAdministration(
+            node=node, cluster=cluster, connected_peers=context.connected_peers,
+            levels=context.forwarding.levels, observations=jobs.balancer.observations,
+            is_balancing=jobs.balancer.is_busy, quota_use=self.quota_use, database=process.database,
+        )
+        observation = Observation(
+            cluster=cluster, groups=groups.all, boot_id=context.boot_id, clients=self._clients,
+            process=process, status=status.describe, journal=journal.describe,
+            busiest=outbox.counts.busiest.lately, connected_peers=context.connected_peers,
+            note_cut=jobs.leaderships.note_cut,
+        )
+        return Administration(
+            node=node, cluster=cluster, groups=groups, connected_peers=context.connected_peers,
+            next_nodes=routing.next_nodes, send_request=routing.send, refusal=self.access.administration,
+            audit=self._audited.begin, under_way=under_way, of_groups=of_groups, of_cluster=of_cluster,
+            observation=observation,
         )
 
     def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
@@ -160,18 +112,18 @@ class Serving:
         self._admin.tick(now_ms)
         self.access.tick()
 
-    def opened(self, now_ms: int, connection: int, caller: Caller) -> None:
+    def opened(self, connection: int, caller: Caller) -> None:
         """A client has completed its handshake."""
         self._clients.callers[connection] = caller
         self.access.opened(connection, caller)
 
-    def closed(self, now_ms: int, connection: int) -> None:
+    def closed(self, connection: int) -> None:
         """A client's connection has closed."""
         self._clients.closed(connection)
         self.access.closed(connection)
         self._audited.closed(connection)
-        self._forwarding.closed(connection)
-        self._congestion.closed(self._node, connection)
+        self._context.forwarding.closed(connection)
+        self._context.outbox.congestion.closed(self._context.node, connection)
         self.watches.closed(connection)
 
     def _ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:

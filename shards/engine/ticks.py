@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-NEVER_MS: Final = 1 << 62
-"""The time at which something is due that has nothing to do."""
 SLEPT_TICKS_MAX: Final = 3
 """A node sleeps through at most this many, so that its sleep is not taken for a pause of the process."""
 

@@ -107,15 +107,8 @@ class Stage:
         local_groups: Any = SimpleNamespace(all=self.groups, touch=self.touch)
         clients: Any = StagedClients()
         self.partitions = PartitionTable(lambda primitive: 0)
-        self.watching = NodeWatches(
-            local_groups,
-            self.outbox,
-            self.settings,
-            clients.name_of,
-            clients.caller,
-            lambda: self.partitions.over,
-            self.send,
-        )
+        context: Any = SimpleNamespace(groups=local_groups, outbox=self.outbox, settings=self.settings)
+        self.watching = NodeWatches(context, self.send, clients=clients, over=lambda: self.partitions.over)
         self.now_ms = 1000
         self.clients: dict[int, StagedClient] = {}
         applier = self.group.applier

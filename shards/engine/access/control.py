@@ -18,7 +18,7 @@ to a type which the user may not read, are answered like those of nothing, after
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -65,11 +65,9 @@ from quorate.shards.engine.access.guard import (
 )
 from quorate.shards.engine.access.standing import REMEDY, denial_of, grants_of
 from quorate.shards.engine.access.subjects import NameQuestions, Subjects, Waiting
-from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import Origin, Route, SendRequest
-from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.system.access import ANY_TYPE, NO_ACCESS, RIGHTS, Access, Right, right_for_all
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 CLOSED_A_TICK_MIN: Final = 20
 CLOSING_TICKS: Final = 20
@@ -90,53 +88,23 @@ _WAITS: Final = -1
 class AccessControl:
     """Knows who the clients of this node are, and what they may do."""
 
-    __slots__ = (
-        "_access",
-        "_ask",
-        "_audit",
-        "_closing",
-        "_cluster",
-        "_connected",
-        "_connected_peers",
-        "_groups",
-        "_node",
-        "_outbox",
-        "_questions",
-        "_route",
-        "_subjects",
-        "_unchecked",
-        "_withdraw_forwarded",
-        "_withdrawn",
-        "guards",
-    )
-
     def __init__(
-        self,
-        node: NodeId,
-        cluster: KnownCluster,
-        groups: Mapping[GroupId, GroupDriver],
-        connected_peers: Mapping[NodeId, bytes],
-        outbox: Outbox,
-        withdraw_forwarded: Callable[[int, Outbox], None],
-        route: Route,
-        send_request: SendRequest,
-        audit: Audit,
+        self, context: NodeContext, send_request: SendRequest, *, route: Route, audit: Audit,
         ask: Callable[[str, list[Any], Callable[[int, bytes], object]], object],
     ) -> None:
-        """``withdraw_forwarded`` asks other nodes to drop the requests that were forwarded to them for a
-        connection. ``ask`` sends an administrator's request of this node itself to a group's leader."""
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
-        self._outbox: Final = outbox
-        self._withdraw_forwarded: Final = withdraw_forwarded
+        """``ask`` sends an admin request of this node itself to a group's leader."""
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._connected: Final = context.connected_peers
+        self._outbox: Final = context.outbox
+        self._withdraw_forwarded: Final = context.forwarding.withdraw
         self._route: Final = route
         self._audit: Final = audit
         self._ask: Final = ask
         self._access: Access = NO_ACCESS
         self._questions: Final = NameQuestions(send_request)
-        self._subjects: Final = Subjects(cluster, groups, self._questions)
+        self._subjects: Final = Subjects(context.cluster, context.groups.all, self._questions)
         self.guards: Final[dict[int, Guard]] = {}
         """The rights of each open connection. A frame of any other connection is dropped."""
         self._closing: Final[deque[int]] = deque()
@@ -145,7 +113,7 @@ class AccessControl:
         """Group and id of sessions whose holds are to be looked at, with the connection's rights."""
         self._withdrawn: Final[set[tuple[int, int]]] = set()
         """Node and connection of clients whose requests must not begin any more, wherever they wait here."""
-        self._connected_peers: dict[NodeId, bytes] = {}
+        self._last_peers: dict[NodeId, bytes] = {}
         """The peers that were connected at the last tick, with their boot ids."""
 
     # --- Who is there -------------------------------------------------------------------------------
@@ -212,10 +180,10 @@ class AccessControl:
         """Drops the requests that were withdrawn, and those of nodes that cannot withdraw them any more."""
         connected_peers = self._connected
         lost = {
-            node for node, boot_id in self._connected_peers.items() if connected_peers.get(node) != boot_id
+            node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id
         }
-        if lost or connected_peers != self._connected_peers:
-            self._connected_peers = dict(connected_peers)
+        if lost or connected_peers != self._last_peers:
+            self._last_peers = dict(connected_peers)
         if lost or self._withdrawn:
             withdrawn, outbox = self._withdrawn, self._outbox
             for driver in self._groups.values():  # One may rest while requests wait for its slots.

@@ -6,7 +6,7 @@ reports and plans a little later. While something changes it does so every secon
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.levels import LEVEL_OF_CHANGES
@@ -15,12 +15,10 @@ from quorate.shards.engine.balancing.planner import plan_members
 from quorate.shards.engine.balancing.reports import Reporter, decode_report
 from quorate.shards.engine.balancing.slots import SlotPlanner
 from quorate.shards.engine.balancing.steps import Limits, Observations, Step
-from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.requests import NodePart, SendRequest, SendToPeer
-from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.state import ClusterState, Setting
 
 REST_MS: Final = 30_000
@@ -36,36 +34,20 @@ GROUPS_FOR_ONE_MORE: Final = 250
 class Balancer:
     """This node's part in balancing the cluster."""
 
-    __slots__ = (
-        "_asked", "_away", "_busy_until_ms", "_cluster", "_connected", "_groups", "_load", "_next_ms",
-        "_node", "_note", "_reporter", "_rests", "_send", "_send_request", "_settings", "_slots",
-        "_slots_version", "_unfinished", "_version", "_voters",
-    )
-
     def __init__(
-        self,
-        node: NodeId,
-        cluster: KnownCluster,
-        groups: Mapping[GroupId, GroupDriver],
-        connected_peers: Mapping[NodeId, bytes],
-        send: SendToPeer,
-        note: Callable[[str], object],
-        settings: EngineSettings,
-        send_request: SendRequest,
-        unfinished: Callable[[], list[GroupId]],
+        self, context: NodeContext, send_request: SendRequest, *, unfinished: Callable[[], list[GroupId]],
     ) -> None:
-        """``note`` takes a line for the node's log. ``unfinished`` returns the groups led here that do not
-        have the members that they should have."""
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
-        self._send: Final = send
-        self._note: Final = note
-        self._settings: Final = settings
+        """``unfinished`` returns the groups led here that do not have the members that they should have."""
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._connected: Final = context.connected_peers
+        self._send: Final = context.outbox.peer
+        self._note: Final = context.outbox.tell
+        self._settings: Final = context.settings
         self._send_request: Final = send_request
         self._unfinished: Final = unfinished
-        self._reporter: Final = Reporter(cluster, groups)
+        self._reporter: Final = Reporter(context.cluster, context.groups.all)
         self._next_ms = 0
         self._busy_until_ms = 0
         self._version = -1
@@ -155,8 +137,7 @@ class Balancer:
             self._away, self._voters, self._load = {}, {}, {}
 
     def _note_away(self, now_ms: int, cluster: ClusterState) -> None:
-        connected_peers, here = self._connected, self._node
-        away = [node for node in cluster.members if node != here and node not in connected_peers]
+        away = [node for node in cluster.members if node != self._node and node not in self._connected]
         self._away = {node: self._away.get(node, now_ms) for node in away}
 
     def _ask(self, now_ms: int, cluster: ClusterState) -> None:

@@ -34,7 +34,7 @@ def even_out_leaderships(
     preferred = {use.id: use for use in active if use.zone == zone}
     if preferred:
         active = list(preferred.values())
-        if drawn := _draw_into_zone(state, groups, nodes, preferred, load, changes_max):
+        if drawn := _draw_into_zone(state, groups, nodes, preferred, load, changes_max=changes_max):
             return drawn
     if len(active) < 2:
         return []

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
-from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.engine.balancing.steps import voters_sum
-from quorate.shards.replica.system.state import ClusterState, ReplicaRole
-
-GROUPS_NAMED_MAX: Final = 8
+from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, ClusterState, ReplicaRole
 
 
 def without_majority(

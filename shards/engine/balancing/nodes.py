@@ -54,7 +54,9 @@ def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
     for member in state.members.values():
         name, is_up = state.shard_map.nodes[member.node].name, member.node not in seen.away_s
         zone = zones.get(computer_of(name), zones[name])
-        use = found[member.node] = NodeUse(member.node, name, member.state, member.takes_over, zone, is_up)
+        use = found[member.node] = NodeUse(
+            member.node, name, member.state, member.takes_over, zone, is_up=is_up
+        )
         for other in computers.setdefault(use.computer, []):
             other.neighbours.append(use.id)
             use.neighbours.append(other.id)

@@ -81,7 +81,7 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         whole = computers[name] if spares and computer_of(name) == name else []
         if whole and member.state == NodeState.ACTIVE:
             is_due = all(seen.away_s.get(one.node, 0) >= after_s for one in whole)
-            if is_due and not _is_needed(state, seen, whole):
+            if is_due and not _groups_needing(state, seen, {one.node for one in whole}):
                 reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
                 for one in reversed(whole):  # The first node last: a leader may log only some of the steps.
                     steps.append(Step(member_record(one, one._replace(state=NodeState.LOST)), reason))
@@ -94,10 +94,16 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
     return steps
 
 
-def _is_needed(state: ClusterState, seen: Observations, members: list[Member]) -> bool:
-    """Whether a group of these nodes has no majority. A spare could not get its data, so they must return."""
-    up = {node for node in state.members if node not in seen.away_s}
-    return bool(without_majority(state, {one.node for one in members}, up, seen.voters or {}))
+def _groups_needing(
+    state: ClusterState, seen: Observations, nodes: set[NodeId], *, counts_lost: bool = True
+) -> list[int]:
+    """The groups that have a voter on these nodes, and no majority on connected ones. A replacement could not
+    get their data, so the nodes must return. ``counts_lost``: whether connected nodes count that are lost."""
+    connected = {
+        node for node, member in state.members.items()
+        if node not in seen.away_s and (counts_lost or member.state != NodeState.LOST)
+    }
+    return without_majority(state, nodes, connected, seen.voters or {})
 
 
 def _activate(state: ClusterState, spare: Member, lost: Member, steps: list[Step]) -> None:
@@ -352,8 +358,7 @@ class _Planner:
     def _must_return(self, lost: NodeId) -> bool:
         """Whether a group has no majority without lost nodes. Such a node stays a learner of group 0: if it
         returns, it needs the present placements to hand its replicas over."""
-        up = {use.id for use in self._nodes.values() if use.is_up and use.state != NodeState.LOST}
-        groups = without_majority(self._state, {lost}, up, self._seen.voters or {})
+        groups = _groups_needing(self._state, self._seen, {lost}, counts_lost=False)
         return any(group != SYSTEM_GROUP for group in groups)
 
     def _rarest(self, learners: list[PlacedReplica], zones: dict[str, int]) -> PlacedReplica | None:

@@ -84,7 +84,15 @@ def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
         group: GroupInfo(group, tuple((one.replica, one.node) for one in placed))
         for group, placed in placements.items()
     }
-    shard_map = ShardMap(old.version + 1, old.cluster_id, old.salt, nodes, groups, owners, old.epochs)
+    shard_map = ShardMap(
+        version=old.version + 1,
+        cluster_id=old.cluster_id,
+        salt=old.salt,
+        nodes=nodes,
+        groups=groups,
+        owners=owners,
+        epochs=old.epochs,
+    )
     return state._replace(
         shard_map=shard_map, members=members, placements=placements, next_replica=next_replica,
         next_move=next_move, moves={}, settings=settings,

@@ -2,7 +2,7 @@
 
 - ``leader_balancer.py``: hands leaderships to other nodes, all of them before the node stops
 - ``member_changes.py``, ``member_steps.py``: the members of each group
-- ``moves.py``, ``outgoing_moves.py``, ``move_sender.py``: slots that move to other groups
+- ``moves.py``, ``outgoing_moves.py``: slots that move to other groups
 - ``lookups.py``, ``deletions.py``: partitions that open, and primitives that are deleted
 - ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``, ``machine_digests.py``: compare
   replicas

@@ -22,11 +22,9 @@ from quorate.primitives.wire.records import (
     encode_finish_deletion,
 )
 from quorate.router.slots import slot_of_partition
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 UNDER_WAY_MAX: Final = 256
 """Records of deletions that a node has under way."""
@@ -56,17 +54,10 @@ class _Deletion:
 class Deletions:
     """The deletions that this node carries out."""
 
-    __slots__ = (
-        "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_outbox", "_send_request",
-        "_unsent", "_waiting",
-    )
-
-    def __init__(
-        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, send_request: SendRequest
-    ) -> None:
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._outbox: Final = outbox
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._outbox: Final = context.outbox
         self._send_request: Final = send_request
         self._deletions: dict[PrimitiveId, _Deletion] = {}
         self._unsent: deque[tuple[PrimitiveId, int]] = deque()

@@ -18,8 +18,6 @@ class HashTurns:
     """The replicas with unfinished hashes, one after the other, so that the node that asked keeps getting
     results, however large the state is."""
 
-    __slots__ = ("_drivers", "_pace")
-
     def __init__(self, bytes_a_second: int) -> None:
         """The rate is that of hashes that nobody waits for."""
         self._drivers: Final[dict[GroupId, GroupDriver]] = {}

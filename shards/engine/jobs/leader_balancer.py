@@ -16,15 +16,12 @@ theirs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.interfaces.surroundings import Disk
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
 
 _PAUSE_MS: Final = 10_000
@@ -44,42 +41,20 @@ LEAVING_TRANSFERS: Final = 16
 class LeaderBalancer:
     """Transfers the leaderships of one node."""
 
-    __slots__ = (
-        "_cluster",
-        "_connected",
-        "_connected_peers",
-        "_cut_until_ms",
-        "_disk",
-        "_elsewhere",
-        "_groups",
-        "_leaving",
-        "_next_ms",
-        "_node",
-        "_pass",
-        "_sends_snapshot_to",
-        "_settings",
-        "_transfers",
-        "heirs",
-    )
-
-    def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, connected_peers: Mapping[NodeId, bytes],
-        sends_snapshot_to: Callable[[NodeId], bool],
-        settings: EngineSettings, disk: Disk,
-    ) -> None:
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
+    def __init__(self, context: NodeContext, *, sends_snapshot_to: Callable[[NodeId], bool]) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._connected: Final = context.connected_peers
         self._sends_snapshot_to: Final = sends_snapshot_to
-        self._settings: Final = settings
-        self._disk: Final = disk
+        self._settings: Final = context.settings
+        self._disk: Final = context.disk
         self._leaving = False
         self._next_ms = 0
         self._pass = 0
         self._elsewhere: dict[GroupId, tuple[int, int]] = {}
         """Groups led here that probably prefer another node: the term, and the pass that first saw it."""
-        self._connected_peers: dict[NodeId, tuple[bytes, int]] = {}
+        self._up_since: dict[NodeId, tuple[bytes, int]] = {}
         """The boot id of each peer, and since when it has been up."""
         self._transfers: dict[GroupId, tuple[int, int]] = {}
         """When each group was last handed over from here, and how often lately."""
@@ -153,15 +128,13 @@ class LeaderBalancer:
 
     def _note_peers(self, now_ms: int) -> None:
         shard_map = self._cluster.shard_map
-        connected_peers: dict[NodeId, tuple[bytes, int]] = {}
+        up_since: dict[NodeId, tuple[bytes, int]] = {}
         for node in () if shard_map is None else shard_map.nodes:
             boot_id = self._connected.get(node)
             if boot_id is not None:
-                known = self._connected_peers.get(node)
-                connected_peers[node] = (
-                    known if known is not None and known[0] == boot_id else (boot_id, now_ms)
-                )
-        self._connected_peers = connected_peers
+                last = self._up_since.get(node)
+                up_since[node] = last if last is not None and last[0] == boot_id else (boot_id, now_ms)
+        self._up_since = up_since
 
     def _find_elsewhere(self) -> None:
         """Finds groups led here that prefer another node. Leaders change in groups that are awake, so it
@@ -188,12 +161,8 @@ class LeaderBalancer:
             is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
             if is_new or now_ms < self._paused_until_ms(group):
                 continue
-            known = (
-                None
-                if now_ms < self._cut_until_ms.get(preferred, 0)
-                else self._connected_peers.get(preferred)
-            )
-            if known is None or known[1] > settled_ms or self._sends_snapshot_to(preferred):
+            peer = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
+            if peer is None or peer[1] > settled_ms or self._sends_snapshot_to(preferred):
                 continue
             if driver.transfer(preferred):
                 self._count_transfer(now_ms, group)
@@ -242,11 +211,9 @@ class LeaderBalancer:
     def _successors(self, driver: GroupDriver) -> list[NodeId]:
         """Connected nodes with other voters of the group, in the order of its placement, but those last that
         leave the cluster."""
-        here, connected_peers, voters = self._node, self._connected, driver.replica.membership.incoming
-        nodes = driver.leadership.nodes
-        found = [
-            node for one, node in nodes.items() if one in voters and node != here and node in connected_peers
-        ]
+        voters = driver.replica.membership.incoming
+        nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
+        found = [node for node in nodes if node != self._node and node in self._connected]
         return sorted(found, key=self._leaves)
 
     def _leaves(self, node: NodeId) -> bool:

@@ -14,8 +14,8 @@ from quorate.primitives.host.catalog import lookup_id_query
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Index
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
 _QUERY: Final = encode_query(lookup_id_query(GROUP_SLOT, 0, 0))
@@ -25,10 +25,8 @@ _QUERY: Final = encode_query(lookup_id_query(GROUP_SLOT, 0, 0))
 class LevelChecks:
     """The replicas on this node that wait until the cluster's level is certain."""
 
-    __slots__ = ("_answered", "_groups", "_next", "_send_request", "_sent", "_unsent")
-
-    def __init__(self, groups: Groups, send_request: SendRequest) -> None:
-        self._groups: Final = groups
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._groups: Final = context.groups
         self._send_request: Final = send_request
         self._next = 0
         self._sent: dict[int, tuple[GroupId, Index]] = {}

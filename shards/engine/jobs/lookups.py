@@ -9,25 +9,19 @@ from quorate.primitives.host.catalog import decode_found, lookup_id_query
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.slots import holds
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.opening import PartitionLookup
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 
 class PartitionLookups:
     """Sends lookups to the groups that own the primitives' names, and returns their answers."""
 
-    __slots__ = ("_again", "_asked", "_cluster", "_groups", "_next", "_outbox", "_send_request")
-
-    def __init__(
-        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, send_request: SendRequest
-    ) -> None:
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._outbox: Final = outbox
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._outbox: Final = context.outbox
         self._send_request: Final = send_request
         self._again: list[tuple[GroupId, int]] = []
         self._asked: dict[int, tuple[GroupId, PartitionLookup]] = {}

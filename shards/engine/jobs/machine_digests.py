@@ -7,16 +7,14 @@ logged it, or its group no longer has the machine.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import encode_compare
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 _FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
 """Answers upon which a difference need not be sent again."""
@@ -25,16 +23,11 @@ _FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
 class Comparisons:
     """What this node logs and reports about users' machines."""
 
-    __slots__ = ("_cluster", "_next", "_node", "_outbox", "_send_request", "_sent", "_touch", "_unsent")
-
-    def __init__(
-        self, node: NodeId, cluster: KnownCluster, touch: Callable[[GroupDriver], None], outbox: Outbox,
-        send_request: SendRequest,
-    ) -> None:
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._touch: Final = touch
-        self._outbox: Final = outbox
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._touch: Final = context.groups.touch
+        self._outbox: Final = context.outbox
         self._send_request: Final = send_request
         self._next = 0
         self._sent: dict[int, tuple[GroupId, bytes]] = {}

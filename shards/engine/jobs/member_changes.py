@@ -6,7 +6,7 @@ changed, and then at each tick until both agree. Every replica does so, so a new
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Final
 
 from quorate.primitives.levels import LEVEL_OF_CHANGES
@@ -14,11 +14,10 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership, ReplicaId
 from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.leadership import TRANSFER_LAG_ENTRIES
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
-from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.records import place_record
 from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
@@ -31,21 +30,10 @@ HAND_OVER_MS: Final = 5000
 class MemberChanges:
     """The groups of this node whose members are not as placed yet."""
 
-    __slots__ = (
-        "_asked_ms", "_cluster", "_committed", "_connected", "_groups", "_handed_over_ms", "_send_request",
-        "_unfinished",
-    )
-
-    def __init__(
-        self,
-        cluster: KnownCluster,
-        groups: Groups,
-        connected_peers: Mapping[NodeId, bytes],
-        send_request: SendRequest,
-    ) -> None:
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._connected: Final = context.connected_peers
         self._send_request: Final = send_request
         self._unfinished: dict[GroupId, None] = {}
         self._asked_ms: dict[GroupId, int] = {}

@@ -9,14 +9,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.engine.jobs.move_sender import MoveSender
-from quorate.shards.engine.jobs.outgoing_moves import NEVER_MS, OutgoingMove, Phase
+from quorate.shards.engine.jobs.outgoing_moves import MoveSender, OutgoingMove, Phase
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import Origin, SendRequest
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 from quorate.shards.replica.system.state import ClusterState, SlotMove
 
 NO_GROUP: Final = GroupId(0)
@@ -28,27 +25,12 @@ COPIES_MAX: Final = 4
 class Moves:
     """The moves under way on this node."""
 
-    __slots__ = (
-        "_cluster",
-        "_frozen",
-        "_groups",
-        "_looks",
-        "_now_ms",
-        "_outbox",
-        "_running",
-        "_send_request",
-        "_sender",
-        "ended",
-    )
-
-    def __init__(
-        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, settings: EngineSettings,
-        send_request: SendRequest,
-    ) -> None:
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._outbox: Final = outbox
-        self._sender: Final = MoveSender(settings, send_request)
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._context: Final = context
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._outbox: Final = context.outbox
+        self._sender: Final = MoveSender(context.settings, send_request)
         self._running: dict[int, OutgoingMove] = {}
         self._frozen: dict[GroupId, None] = {}
         """Groups with a replica here that has frozen slots."""
@@ -156,6 +138,4 @@ class Moves:
 
     def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
         epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}
-        self._running[move.id] = OutgoingMove(
-            self._cluster, self._groups, self._outbox, driver, move, epochs, self._sender
-        )
+        self._running[move.id] = OutgoingMove(self._context, driver, move, epochs, self._sender)

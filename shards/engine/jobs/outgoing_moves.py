@@ -26,11 +26,11 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 from quorate.raftgroup.types import Index
-from quorate.shards.engine.jobs.move_sender import MoveSender
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.messages.outbox import Outbox
-from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 from quorate.shards.replica.system.records import end_move_record
 from quorate.shards.replica.system.state import ClusterState, SlotMove
 
@@ -54,7 +54,6 @@ CONFIRM_GAP_MS_MAX: Final = 3000
 extends it to so much."""
 PUBLISHED_MS: Final = 1000
 """Group 0 is asked again if its state has not changed after this time."""
-NEVER_MS: Final = 1 << 62
 _TERM_SHIFT: Final = 24
 """The bits below the term count the attempts of one leader."""
 _ACTIVATION: Final = -1
@@ -86,18 +85,46 @@ PHASES: Final = (
 )
 
 
+class MoveSender:
+    """Sends the requests of a node's moves at a bounded rate. Each gets an answer, if only ``LOST``."""
+
+    def __init__(self, settings: EngineSettings, send_request: SendRequest) -> None:
+        self._settings: Final = settings
+        self._send_request: Final = send_request
+        self._next = 0
+        self._under_way: dict[int, tuple[int, int]] = {}
+        """Move and chunk of each request, by number."""
+        self.free_ms = 0
+        """When the next chunk may be sent beside normal work."""
+        self.freeze_ms: Final[dict[GroupId, int]] = {}
+        """When the next slots of each source may freeze, where some were released."""
+
+    def send(self, move: int, chunk: int, group: GroupId, record: bytes) -> None:
+        """Sends a record of a move to a group's leader."""
+        self._next += 1
+        self._under_way[self._next] = move, chunk
+        self._send_request(NodePart.MOVES, self._next, group, record)
+
+    def answered(self, request: int) -> tuple[int, int] | None:
+        """Returns the move and the chunk that an answer is for, or None if they do not matter any more."""
+        return self._under_way.pop(request, None)
+
+    def forget(self, move: int) -> None:
+        """Ignores the answers to what was sent for a move."""
+        self._under_way = {number: one for number, one in self._under_way.items() if one[0] != move}
+
+    def spend(self, now_ms: int, size: int) -> None:
+        """Counts the bytes of a chunk."""
+        rate = self._settings.move_bytes_a_second
+        self.free_ms = max(now_ms, self.free_ms) + size * 1000 // rate
+
+
 class OutgoingMove:
     """A move whose source group this node leads."""
 
-    __slots__ = (
-        "_activates", "_again_ms", "_asked", "_attempts", "_cluster", "_driver", "_epochs", "_export",
-        "_flush", "_groups", "_outbox", "_passed", "_repeats", "_rest_rows", "_sender", "_times", "_tries",
-        "_unacknowledged", "attempt", "id", "phase", "slots", "source", "target", "term",
-    )
-
     def __init__(
-        self, cluster: KnownCluster, groups: Groups, outbox: Outbox, driver: GroupDriver, move: SlotMove,
-        epochs: dict[int, int], sender: MoveSender,
+        self, context: NodeContext, driver: GroupDriver, move: SlotMove, epochs: dict[int, int],
+        sender: MoveSender,
     ) -> None:
         """``epochs``: those of the slots, by the version of group 0's state that lists the move."""
         self.id: Final = move.id
@@ -107,9 +134,9 @@ class OutgoingMove:
         self.term: Final = driver.replica.term
         self.attempt = 0
         self.phase = Phase.COPY
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._outbox: Final = outbox
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups
+        self._outbox: Final = context.outbox
         self._driver: Final = driver
         self._epochs: Final = epochs
         self._sender: Final = sender

@@ -13,20 +13,17 @@ newer nodes does this instead. Replicas on nodes of older releases hash their wh
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_WINDOWS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.hashing import PACED, Nonce, StateHash
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.interfaces.surroundings import Disk
-from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.system.levels import Levels
 
 WINDOW_ROWS: Final = 20_000
 WINDOW_BYTES: Final = 16 << 20
@@ -96,33 +93,16 @@ class Window:
 class ReplicaComparisons:
     """The comparisons that this node makes."""
 
-    __slots__ = (
-        "_alarm", "_boot_id", "_cluster", "_compared", "_connected", "_disk", "_groups", "_levels", "_node",
-        "_number", "_queue", "_send_request", "_settings", "_turn_ms", "_window", "ended",
-    )
-
-    def __init__(
-        self,
-        node: NodeId,
-        cluster: KnownCluster,
-        groups: Mapping[GroupId, GroupDriver],
-        boot_id: bytes,
-        connected_peers: Mapping[NodeId, bytes],
-        levels: Mapping[NodeId, Levels],
-        alarm: Callable[[str], object],
-        settings: EngineSettings,
-        disk: Disk,
-        send_request: SendRequest,
-    ) -> None:
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._boot_id: Final = boot_id
-        self._connected: Final = connected_peers
-        self._levels: Final = levels
-        self._alarm: Final = alarm
-        self._settings: Final = settings
-        self._disk: Final = disk
+    def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._boot_id: Final = context.boot_id
+        self._connected: Final = context.connected_peers
+        self._levels: Final = context.forwarding.levels
+        self._alarm: Final = context.outbox.alarm
+        self._settings: Final = context.settings
+        self._disk: Final = context.disk
         self._send_request: Final = send_request
         self._compared: Final[dict[GroupId, Compared]] = {}
         self._window: Window | None = None
@@ -222,8 +202,7 @@ class ReplicaComparisons:
         return node == self._node or (levels is not None and levels.highest >= LEVEL_OF_WINDOWS)
 
     def _boots(self, nodes: Iterable[NodeId]) -> dict[NodeId, bytes]:
-        connected_peers = self._connected
-        return {node: connected_peers.get(node, b"") for node in nodes}
+        return {node: self._connected.get(node, b"") for node in nodes}
 
     # --- What arrives -------------------------------------------------------------------------------
 

@@ -11,21 +11,20 @@ The hashes with which leaders compare replicas by themselves travel in the same 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, Protocol
+from collections.abc import Callable
+from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.records import Marker, encode_marker
-from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest, SendToPeer
-from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
-from quorate.shards.replica.system.known_cluster import KnownCluster
 
 _GROUP_BITS: Final = 32
 WAITING_MAX: Final = 16
@@ -33,16 +32,6 @@ WAITING_MAX: Final = 16
 
 Answer = Callable[[int, int, list[dict[str, Any]], list[list[int]]], object]
 """Takes the connection and the number of a client's request, the hashes, and which ones are missing."""
-
-
-class PacedHashes(Protocol):
-    """Takes the hashes that no client has asked for."""
-
-    def add(self, group: GroupId, node: NodeId, number: int, digest: tuple[int, bytes, int]) -> None:
-        """Takes that of a replica: revision, digest and number of rows."""
-
-    def hashed(self, number: int, state: StateHash) -> None:
-        """The replica here has made its own."""
 
 
 class HashRequest:
@@ -75,32 +64,18 @@ class HashRequest:
 class StateHashes:
     """Collects hashes for this node's clients, and sends those of its own replicas."""
 
-    __slots__ = (
-        "_answer", "_boot_id", "_cluster", "_comparisons", "_connected", "_groups", "_next", "_node",
-        "_request", "_send", "_send_request", "_settings", "_waiting",
-    )
-
     def __init__(
-        self,
-        node: NodeId,
-        cluster: KnownCluster,
-        groups: Mapping[GroupId, GroupDriver],
-        boot_id: bytes,
-        connected_peers: Mapping[NodeId, bytes],
-        send: SendToPeer,
-        settings: EngineSettings,
-        send_request: SendRequest,
-        comparisons: PacedHashes,
+        self, context: NodeContext, send_request: SendRequest, *, comparisons: ReplicaComparisons,
         answer: Answer,
     ) -> None:
-        """``comparisons``: those that nobody has asked for. ``answer`` answers a client's request."""
-        self._node: Final = node
-        self._cluster: Final = cluster
-        self._groups: Final = groups
-        self._boot_id: Final = boot_id
-        self._connected: Final = connected_peers
-        self._send: Final = send
-        self._settings: Final = settings
+        """``comparisons`` takes the hashes that no client has asked for."""
+        self._node: Final = context.node
+        self._cluster: Final = context.cluster
+        self._groups: Final = context.groups.all
+        self._boot_id: Final = context.boot_id
+        self._connected: Final = context.connected_peers
+        self._send: Final = context.outbox.peer
+        self._settings: Final = context.settings
         self._send_request: Final = send_request
         self._comparisons: Final = comparisons
         self._answer: Final = answer

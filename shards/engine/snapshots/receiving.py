@@ -14,7 +14,7 @@ synced.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import xxhash
@@ -22,7 +22,7 @@ import xxhash
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import members_of
-from quorate.raftgroup.types import HardState, Index, LogReader, Membership, Message, ReplicaId, Term
+from quorate.raftgroup.types import HardState, Index, Membership, Message, ReplicaId, Term
 from quorate.shards.engine.snapshots.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
     SNAPSHOT_VERSION,
@@ -34,11 +34,10 @@ from quorate.shards.engine.snapshots.wire import (
     decode_rows,
     encode_reply,
 )
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.requests import SendToPeer
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, StoredReplica
+from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, StoredGroups, StoredReplica
 from quorate.shards.storage.store.store_writer import StoreWriter
 
 PENDING_PARTS_MAX: Final = 256
@@ -141,15 +140,13 @@ class SnapshotReceiver:
     """Every snapshot that this node receives."""
 
     def __init__(
-        self, groups: Mapping[GroupId, GroupDriver], send: SendToPeer, note: Callable[[str], object],
-        settings: EngineSettings, log: Callable[[GroupId], LogReader], writer: StoreWriter, reopen: Reopen,
+        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
     ) -> None:
-        """``log`` returns the stored log of a group."""
-        self._groups: Final = groups
-        self._send: Final = send
-        self._note: Final = note
-        self._settings: Final = settings
-        self._log: Final = log
+        self._groups: Final = context.groups.all
+        self._send: Final = context.outbox.peer
+        self._note: Final = context.outbox.note
+        self._settings: Final = context.settings
+        self._store: Final = store
         self._writer: Final = writer
         self._reopen: Final = reopen
         self._receiving: dict[GroupId, IncomingSnapshot] = {}
@@ -246,18 +243,20 @@ class SnapshotReceiver:
         else:
             self._epochs[group] += 1
             self._receiving[group] = IncomingSnapshot(
-                group, node, message, membership, self._epochs[group], now_ms
+                group, node, message, membership, epoch=self._epochs[group], now_ms=now_ms
             )
             self._reply(message, node, group, Taken.GOING_ON, 1)
 
     def _reply(
         self, message: Message, node: NodeId, group: GroupId, taken: int, number: int = 0, text: str = ""
     ) -> None:
-        reply = Reply(group, message.receiver, message.context, taken, number, text)
+        reply = Reply(
+            group, replica=message.receiver, transfer=message.context, taken=taken, number=number, text=text
+        )
         self._send(node, Priority.LOG, encode_reply(reply))
 
     def _report(self, snapshot: IncomingSnapshot, taken: int, number: int = 0, text: str = "") -> None:
-        reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, taken, number, text)
+        reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, taken, number, text=text)
         self._send(snapshot.node, Priority.LOG, encode_reply(reply))
 
     def _abandon(self, group: GroupId) -> None:
@@ -316,11 +315,15 @@ class SnapshotReceiver:
             self._abandoned.append(snapshot)
             return
         replica = former.replica
-        log = self._log(group)
+        log = self._store.log(group)
         keep = log.first_index() - 1 <= index <= log.last_index() and log.term(index) == term
         stored = StoredReplica(
-            ReplicaIdentity(group, replica.id), snapshot.membership,
-            HardState(replica.term, replica.vote, index), index, snapshot.epoch, snapshot.epoch,
+            identity=ReplicaIdentity(group, replica.id),
+            membership=snapshot.membership,
+            hard_state=HardState(replica.term, replica.vote, index),
+            applied=index,
+            epoch=snapshot.epoch,
+            epoch_used=snapshot.epoch,
         )
         batch = self._writer.batch()
         for epoch in range(former.epoch, snapshot.epoch):  # Those of abandoned snapshots included.

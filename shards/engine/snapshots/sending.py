@@ -13,7 +13,7 @@ no progress is given up, which frees its cursor, and starts again later.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final
 
 import xxhash
@@ -30,9 +30,8 @@ from quorate.shards.engine.snapshots.wire import (
     encode_rows,
     encode_snapshot,
 )
-from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StateView, StoredGroups
 from quorate.shards.replica.messages.outbox import Outbox
 
@@ -118,16 +117,13 @@ class OutgoingSnapshot:
 class SnapshotSender:
     """Every snapshot that this node sends."""
 
-    def __init__(
-        self, groups: Groups, boot_id: bytes, connected_peers: Mapping[NodeId, bytes], outbox: Outbox,
-        settings: EngineSettings, store: StoredGroups,
-    ) -> None:
-        self._groups: Final = groups
-        self._connected: Final = connected_peers
-        self._outbox: Final = outbox
-        self._settings: Final = settings
+    def __init__(self, context: NodeContext, store: StoredGroups) -> None:
+        self._groups: Final = context.groups
+        self._connected: Final = context.connected_peers
+        self._outbox: Final = context.outbox
+        self._settings: Final = context.settings
         self._store: Final = store
-        self._last_transfer = int.from_bytes(boot_id[:8], "big")
+        self._last_transfer = int.from_bytes(context.boot_id[:8], "big")
         """Numbers begin with the boot id: a receiver may still have parts from before this node's restart,
         and must not continue them with parts of a new transfer."""
         self._wanted: dict[_Key, NodeId] = {}
@@ -233,8 +229,15 @@ class SnapshotSender:
             term = self._store.log(group).term(index)
             self._last_transfer = (self._last_transfer + 1) & _TRANSFER_MAX
             self._sending[key] = OutgoingSnapshot(
-                group, driver.replica.id, member, (node, boot_id), self._last_transfer, (term, index),
-                driver.replica.membership, view, now_ms,
+                group,
+                sender=driver.replica.id,
+                receiver=member,
+                at=(node, boot_id),
+                transfer=self._last_transfer,
+                entry=(term, index),
+                membership=driver.replica.membership,
+                view=view,
+                now_ms=now_ms,
             )
             driver.replica.snapshot_sending(member, index)
 

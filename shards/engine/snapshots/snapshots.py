@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Set
+from collections.abc import Set
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
@@ -11,11 +11,9 @@ from quorate.shards.engine.snapshots.backups import Backups
 from quorate.shards.engine.snapshots.receiving import Reopen, SnapshotReceiver
 from quorate.shards.engine.snapshots.sending import SnapshotSender
 from quorate.shards.engine.snapshots.wire import Reply
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
-from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StoredGroups, StoredReplica
-from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.storage.store.store_writer import StoreWriter
 
 _NONE: Final[Set[GroupId]] = frozenset()
@@ -25,14 +23,11 @@ class Snapshots:
     """The node's sender and receiver of snapshots, and what clients read for backups."""
 
     def __init__(
-        self, groups: Groups, boot_id: bytes, connected_peers: Mapping[NodeId, bytes], outbox: Outbox,
-        settings: EngineSettings, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
+        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
     ) -> None:
-        self._sender: Final = SnapshotSender(groups, boot_id, connected_peers, outbox, settings, store)
-        self._receiver: Final = SnapshotReceiver(
-            groups.all, outbox.peer, outbox.note, settings, store.log, writer, reopen
-        )
-        self.backups: Final = Backups(groups, settings, store)
+        self._sender: Final = SnapshotSender(context, store)
+        self._receiver: Final = SnapshotReceiver(context, store=store, writer=writer, reopen=reopen)
+        self.backups: Final = Backups(context.groups, context.settings, store)
 
     @property
     def sent(self) -> int:

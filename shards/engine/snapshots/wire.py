@@ -180,5 +180,10 @@ def decode_reply(payload: bytes) -> Reply:
     except struct.error:
         raise ProtocolError("a reply to a snapshot is cut off") from None
     return Reply(
-        GroupId(group), ReplicaId(replica), transfer, taken, number, payload[_REPLY.size :].decode()
+        group=GroupId(group),
+        replica=ReplicaId(replica),
+        transfer=transfer,
+        taken=taken,
+        number=number,
+        text=payload[_REPLY.size :].decode(),
     )

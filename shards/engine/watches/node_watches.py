@@ -20,18 +20,16 @@ from quorate.router.wire.watchframes import (
     decode_unwatch,
     decode_watch,
 )
-from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.watches.group_watches import (
     GroupWatches,
     ServedWatch,
     WatchedPartition,
     ended_frame,
 )
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.system.quotas import Over
 
 ASK_TICKS: Final = 20
@@ -44,35 +42,15 @@ _NO_OPERATION: Final = 255
 class NodeWatches:
     """All watches of a node."""
 
-    __slots__ = (
-        "_asked",
-        "_caller_of",
-        "_connections",
-        "_groups",
-        "_name_of",
-        "_next",
-        "_noted_us",
-        "_outbox",
-        "_over",
-        "_send_request",
-        "_settings",
-        "_ticks",
-        "_watched",
-        "lost",
-        "streams",
-    )
-
     def __init__(
-        self, groups: Groups, outbox: Outbox, settings: EngineSettings, name_of: Callable[[int], str],
-        caller_of: Callable[[int], Caller], over: Callable[[], Mapping[PrimitiveId, Over]],
-        send_request: SendRequest,
+        self, context: NodeContext, send_request: SendRequest, *, clients: Clients,
+        over: Callable[[], Mapping[PrimitiveId, Over]],
     ) -> None:
         """``over`` returns the primitives whose namespace has reached a quota."""
-        self._groups: Final = groups
-        self._outbox: Final = outbox
-        self._settings: Final = settings
-        self._name_of: Final = name_of
-        self._caller_of: Final = caller_of
+        self._groups: Final = context.groups
+        self._outbox: Final = context.outbox
+        self._settings: Final = context.settings
+        self._clients: Final = clients
         self._over: Final = over
         self._send_request: Final = send_request
         self.streams = 0
@@ -189,7 +167,7 @@ class NodeWatches:
         now_us = self._outbox.counts.round_us
         if now_us - self._noted_us >= NOTE_US:
             self._noted_us = now_us
-            name, host = self._name_of(connection), self._caller_of(connection).address
+            name, host = self._clients.name_of(connection), self._clients.caller(connection).address
             self._outbox.note(
                 f"a watch of the client {name!r} at {host or 'this node'} has ended: it read its events too "
                 f"slowly, or came back too late ({self.lost} since the start)"
@@ -252,7 +230,7 @@ class NodeWatches:
         if driver.applier.is_idle(*watched.key):
             slot, primitive, partition = watched.key
             type = next(iter(watched.streams)).request.type
-            record = Open(slot, primitive, partition, type, driver.applier.revision, b"")
+            record = Open(slot, primitive, partition, type, asked=driver.applier.revision, config=b"")
             self._send_request(NodePart.NONE, 0, driver.group, encode_open(record))
 
     # --- Partitions that are not open here ------------------------------------------------------------------
@@ -271,8 +249,16 @@ class NodeWatches:
         self._asked[self._next] = driver.group, watched.target
         request = stream.request
         query = Query(
-            slot, request.epoch, primitive, partition, request.type, _NO_OPERATION, Read.LINEARIZABLE, 0, [],
-            b"",
+            slot,
+            request.epoch,
+            primitive,
+            partition,
+            request.type,
+            op=_NO_OPERATION,
+            read=Read.LINEARIZABLE,
+            bound=0,
+            args=[],
+            body=b"",
         )
         self._send_request(NodePart.WATCHES, self._next, driver.group, encode_query(query))
 

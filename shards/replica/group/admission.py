@@ -44,7 +44,7 @@ from quorate.shards.replica.system.quotas import MAKES_ROOM, Over
 MACHINE_TYPE: Final[int] = MachineMachine.TYPE
 """Each command is compared with it, and looking up the class would take longer."""
 _REMOVED_WHEN_IDLE: Final = frozenset(type for type, machine in machines().items() if machine.IDLE_MS)
-_ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
+ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
 """Offset of the value in the answer to a query for an entry."""
 _SIZES_BYTES: Final = 6
 """In a batch, for each command: the lengths of its arguments (2 bytes) and of its body (4 bytes)."""
@@ -260,7 +260,7 @@ def _grows(request: Command, operation: Operation, table: PartitionTable) -> boo
         request.slot, request.epoch, request.primitive, request.partition, request.type, operation.replaces,
         Read.LINEARIZABLE, 0, args, b"",
     ))
-    return answer[0] != Code.OK or max(0, len(answer) - _ENTRY_AT) < len(request.body)
+    return answer[0] != Code.OK or max(0, len(answer) - ENTRY_AT) < len(request.body)
 
 
 def _check_waiting(request: Command, table: PartitionTable) -> None:

@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.types.map import machine as mapops
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
@@ -26,7 +25,6 @@ from quorate.primitives.types.value import machine as valueops
 from quorate.primitives.types.value.machine import ValueMachine
 from quorate.primitives.wire.codec import equals, may_have_order
 from quorate.primitives.wire.records import (
-    ANSWER_HEADER,
     BadRecord,
     Command,
     CommandBatch,
@@ -37,12 +35,11 @@ from quorate.primitives.wire.records import (
     decode_record,
 )
 from quorate.primitives.wire.transaction_records import Part, PartKind, as_command, decode_parts, encode_parts
+from quorate.shards.replica.group.admission import ENTRY_AT
 
 COMPARED_BYTES_A_ROUND: Final = 128 << 10
 """Bytes of values compared in one round, where they differ from the stored ones. Decoding so much may take a
 third of a second, and the leader must be heard. Further commands are logged as they came."""
-_ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
-"""Offset of the value in the answer to a query for an entry."""
 
 
 class _Expecting(NamedTuple):
@@ -143,9 +140,9 @@ class ExpectedValues:
             asked.slot, asked.epoch, asked.primitive, asked.partition, asked.type, get, Read.LINEARIZABLE, 0,
             args[:keys], b"",
         ))
-        if answer[0] != Code.OK or len(answer) != _ENTRY_AT + length:
+        if answer[0] != Code.OK or len(answer) != ENTRY_AT + length:
             return body
-        stored, expected = answer[_ENTRY_AT:], body[:length]
+        stored, expected = answer[ENTRY_AT:], body[:length]
         if stored == expected or length > self._left:
             return body
         self._left -= length

@@ -70,13 +70,13 @@ class GroupDriver:
 
     def __init__(
         self, node: NodeId, stored: StoredReplica, replica: Ordering, applier: Applier | None,
-        store: TimedGroups, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
-        turns: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
+        store: TimedGroups, nodes: dict[ReplicaId, NodeId], previous: GroupDriver | None = None,
+        timers: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
     ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed.
 
-        ``former``: the driver whose state a snapshot has replaced; its waiting reads continue here.
-        ``turns`` and ``levels``: shared by the groups of a node, see :class:`TimerTurns`."""
+        ``previous``: the driver whose state a snapshot has replaced; its waiting reads continue here.
+        ``timers`` and ``levels``: shared by the groups of a node, see :class:`TimerTurns`."""
         self.group: Final[GroupId] = stored.identity.group
         self.epoch: Final = stored.epoch
         self.replica: Final = replica
@@ -85,12 +85,12 @@ class GroupDriver:
         self.preferred_until_ms = 0
         self.reads_need_sync = False
         """See ``EngineSettings.shares_store``."""
-        self.applying: Final = Applying(stored, applier, self.leases, store, opener, levels)
-        if former is not None:
-            self.applying.inherit(former.applying)
+        self.applying: Final = Applying(stored, applier, self.leases, store, opener, levels=levels)
+        if previous is not None:
+            self.applying.inherit(previous.applying)
         self.reads: Final[Reads] = Reads(
-            self.group, node, replica, self.leadership, self.applying, self.leases,
-            FollowerReads() if former is None else former.reads.follower,
+            self.group, node, replica, self.leadership, self.applying, leases=self.leases,
+            follower=FollowerReads() if previous is None else previous.reads.follower,
         )
         self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
         self.is_halted = False
@@ -109,7 +109,7 @@ class GroupDriver:
         self._last_timed: tuple[Term, Index] | None = None
         """Term and index of the last entry in the log that carries a log time; None: it must be looked up."""
         self._log_cut = LogCut(self.group, self.log, self.applying)
-        self._turns: Final = turns or TimerTurns()
+        self._timers: Final = timers or TimerTurns()
         self._levels: Final = levels or Levels()
         self._timer_limit = TIMERS_AT_FIRST
         """How many timers the next FIRE record may fire."""
@@ -361,7 +361,7 @@ class GroupDriver:
         applying = self.applying
         deadline_ms = applying.deadline_ms
         is_due = deadline_ms is not None and deadline_ms <= self._log_time.now_ms(now_ms)
-        if is_due and not applying.firing and (not self._has_due_timers or self._turns.ask(self.group)):
+        if is_due and not applying.firing and (not self._has_due_timers or self._timers.ask(self.group)):
             applying.firing = True
             count = self._timer_limit | (FIXED_REVISIONS if self.applier.has_compared else 0)
             has_grace = self._levels.of_entries >= LEVEL_OF_LARGE_KEY_SPACES
@@ -448,7 +448,7 @@ class GroupDriver:
             return True
         if self.intake.has_expected_values and self.applied_inherited:
             return True
-        if not self.leadership.term or self.applying.firing or self._turns.is_waiting(self.group):
+        if not self.leadership.term or self.applying.firing or self._timers.is_waiting(self.group):
             return False
         deadline_ms = self.applying.deadline_ms
         return deadline_ms is not None and deadline_ms <= self._log_time.now_ms(now_ms)

@@ -64,7 +64,7 @@ def decode_nonce(nonce: bytes) -> Nonce | None:
     if len(rest) < _WINDOW.size:
         return None
     rows_max, bytes_max = _WINDOW.unpack_from(rest)
-    return Nonce(node, boot_id, number, rest[_WINDOW.size :], rows_max, bytes_max)
+    return Nonce(node, boot_id, number, start=rest[_WINDOW.size :], rows_max=rows_max, bytes_max=bytes_max)
 
 
 class StateHash(NamedTuple):

@@ -244,7 +244,14 @@ class Intake:
             return
         type_, config = found
         asked = Revision(lookup.asked)
-        record = Open(SlotId(slot), lookup.primitive, lookup.partition, type_, asked, config)
+        record = Open(
+            slot=SlotId(slot),
+            primitive=lookup.primitive,
+            partition=lookup.partition,
+            type=type_,
+            asked=asked,
+            config=config,
+        )
         origin = Origin(self._node, NodePart.OPENINGS, self._group << 16 | slot)
         self.propose(encode_open(record), record, origin, outbox)
 

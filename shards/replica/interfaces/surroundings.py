@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
+NEVER_MS: Final = 1 << 62
+"""The due time of a part that has nothing to do."""
+
 
 class RandomSource(Protocol):
     """The engine's only source of randomness."""

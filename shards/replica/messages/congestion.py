@@ -49,7 +49,7 @@ class Congestion:
         clients = self._deferred.setdefault(self._way_of(origin), {})
         clients.setdefault(origin.connection, deque()).append((origin, group, record))
 
-    def change(self, now_ms: int, node: NodeId, connection: int, is_congested: bool) -> None:
+    def change(self, node: NodeId, connection: int, is_congested: bool) -> None:
         """A connection has become congested, or free again."""
         if is_congested:
             self.congested.add((node, connection))

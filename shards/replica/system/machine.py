@@ -178,7 +178,14 @@ class SystemMachine(Machine):
         for start in range(0, SLOTS, SLOTS_A_ROW):
             row = b"".join(U32.pack(group) + U32.pack(1) for group in owners[start : start + SLOTS_A_ROW])
             ctx.table(SLOT_TABLE).put(U32.pack(start), row)
-        facts = _Facts(1, cluster_id, salt, next_replica, group_count + 1, replicas)
+        facts = _Facts(
+            version=1,
+            cluster_id=cluster_id,
+            salt=salt,
+            next_replica=next_replica,
+            next_group=group_count + 1,
+            replicas=replicas,
+        )
         if level > LEVEL_MIN:
             facts = _raised(ctx, facts, level)
         if len(args) > 6:
@@ -595,11 +602,21 @@ class _Reader:
         if expires != access.expires:
             access = access._replace(expires=expires)
         self.state = ClusterState(
-            ShardMap(facts.version, facts.cluster_id, facts.salt, nodes, groups, *slots),
-            facts.level, {node: _member_of(view, node) for node in nodes}, placements, founders,
-            facts.next_replica, facts.next_group, facts.next_move,
-            facts.founded_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
-            _moves(view), settings,
-            facts.next_node or max(nodes) + 1, access, facts.former_level or facts.level,
+            shard_map=ShardMap(
+                facts.version, facts.cluster_id, facts.salt, nodes, groups, owners=slots[0], epochs=slots[1]
+            ),
+            level=facts.level,
+            members={node: _member_of(view, node) for node in nodes},
+            placements=placements,
+            founders=founders,
+            next_replica=facts.next_replica,
+            next_group=facts.next_group,
+            next_move=facts.next_move,
+            founded_groups=facts.founded_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
+            moves=_moves(view),
+            settings=settings,
+            next_node=facts.next_node or max(nodes) + 1,
+            access=access,
+            former_level=facts.former_level or facts.level,
         )
         return True

@@ -27,7 +27,25 @@ def open_replica(
 ) -> Ordering:
     """Opens a stored replica with the protocol that ``ordering`` names."""
     if ordering == RAFT:
-        return Replica(replica, membership, hard_state, log, applied, config, random, unsynced=unsynced)
+        return Replica(
+            replica_id=replica,
+            membership=membership,
+            hard_state=hard_state,
+            log=log,
+            applied=applied,
+            config=config,
+            random=random,
+            unsynced=unsynced,
+        )
     from quorate.raftgroup.nopaxos.replica import NoPaxosReplica  # which Raft's clusters do not load
 
-    return NoPaxosReplica(replica, membership, hard_state, log, applied, config, random, unsynced=unsynced)
+    return NoPaxosReplica(
+        replica_id=replica,
+        membership=membership,
+        hard_state=hard_state,
+        log=log,
+        applied=applied,
+        config=config,
+        random=random,
+        unsynced=unsynced,
+    )

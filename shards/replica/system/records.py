@@ -208,5 +208,14 @@ def recover_record(
 def state_query() -> Query:
     """The query that updates ``SystemMachine.state``."""
     return Query(
-        GROUP_SLOT, 0, SYSTEM_ID, 0, Type.SYSTEM, SystemOp.STATE, Read.LINEARIZABLE, 0, [], b""
+        slot=GROUP_SLOT,
+        epoch=0,
+        primitive=SYSTEM_ID,
+        partition=0,
+        type=Type.SYSTEM,
+        op=SystemOp.STATE,
+        read=Read.LINEARIZABLE,
+        bound=0,
+        args=[],
+        body=b"",
     )

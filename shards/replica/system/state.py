@@ -20,6 +20,8 @@ REPLICAS_DEFAULT: Final = 3
 SYSTEM_VOTERS_MAX: Final = 5
 """Voters of group 0. Further nodes have learners of it."""
 
+GROUPS_NAMED_MAX: Final = 8
+"""A message or an event that lists groups names at most this many."""
 
 
 class NodeState:

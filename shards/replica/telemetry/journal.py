@@ -10,14 +10,13 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
-from quorate.shards.replica.system.state import NODE_STATES, ClusterState, Setting
+from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, NODE_STATES, ClusterState, Setting
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Counts
 
 EVENTS_KEPT: Final = 256
 SLOW_KEPT: Final = 128
 SECONDS_KEPT: Final = 300
 SECOND_MS: Final = 1000
-GROUPS_NAMED_MAX: Final = 8
 _BUCKETS: Final = len(BOUNDS_US) + 1
 
 

@@ -9,6 +9,7 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.database import steps
+from quorate.shards.storage.database.growth import Growth
 from quorate.shards.storage.database.journal import (
     DIVERGED,
     UNFINISHED,
@@ -41,9 +42,12 @@ class Follower:
     """Replays the journal. It also remembers the newest record that its process has ever seen, and so notices
     a database that has lost records."""
 
-    def __init__(self, journal: Journal, caches: Caches, seen: Record | None = None) -> None:
+    def __init__(
+        self, journal: Journal, caches: Caches, seen: Record | None = None, growth: Growth | None = None
+    ) -> None:
         self._journal: Final = journal
         self._caches: Final = caches
+        self._growth: Final = growth or Growth()
         self.seen = seen
         """The newest record that this process has seen, perhaps in an earlier start."""
         self.last: Record | None = None
@@ -57,8 +61,6 @@ class Follower:
         """Whether the writer of ``last`` has stopped."""
         self.began = 0
         """The record with which the replay began."""
-        self.entered_bytes = 0
-        """Of all records that this process has replayed or written."""
         self._bodies: list[bytes] = []
         """The beginning of a message."""
 
@@ -103,7 +105,7 @@ class Follower:
                 return True
             await self._take(record)
             size += len(record.body) + RECORD_BYTES
-        self.entered_bytes += size
+        self._growth.entered_bytes += size
         self.is_behind = size >= BEHIND_BYTES
         return size > 0
 

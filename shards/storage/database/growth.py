@@ -20,6 +20,8 @@ class Growth:
     """The journal during the last ``VACUUM_MS``. Other threads may read its public attributes."""
 
     def __init__(self) -> None:
+        self.entered_bytes = 0
+        """The size of all records that this process has replayed or written."""
         self.recent_bytes = 0
         """See :func:`journal_bound`. It never falls, since the journal's files never shrink."""
         self.is_growing = False

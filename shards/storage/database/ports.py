@@ -36,8 +36,12 @@ class Ports(NamedTuple):
         try:
             told = json.loads(text)
             return Ports(
-                dict(told.get("ports", {})), told.get("hosts"), bytes.fromhex(told.get("key", "")),
-                int(told.get("format", 1)), tuple(told.get("allows", ())), tuple(told.get("machines", ())),
+                addresses=dict(told.get("ports", {})),
+                hosts=told.get("hosts"),
+                relay_key=bytes.fromhex(told.get("key", "")),
+                format=int(told.get("format", 1)),
+                allows=tuple(told.get("allows", ())),
+                machines=tuple(told.get("machines", ())),
             )
         except (ValueError, TypeError, AttributeError):
             return Ports({}, None, b"", 1)

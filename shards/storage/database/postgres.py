@@ -235,7 +235,15 @@ class PostgresJournal:
         seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
         size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
-        return Look(head, age_ms, timeline, is_copy, size, [_report(one) for one in reports], self._format)
+        return Look(
+            head,
+            head_age_ms=age_ms,
+            timeline=timeline,
+            is_copy=is_copy,
+            size=size,
+            reports=[_report(one) for one in reports],
+            format=self._format,
+        )
 
     async def since(self, seq: int) -> Sequence[Record]:
         return [

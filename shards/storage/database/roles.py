@@ -139,7 +139,8 @@ class Roles:
         self.settings: Final = settings
         self._clock: Final = clock
         self._random: Final = random
-        self.follower: Final = Follower(journal, host, seen)
+        self.growth: Final = Growth()
+        self.follower: Final = Follower(journal, host, seen, self.growth)
         self._look_due_ms = 0
         self.id: Final = random.randbytes(16)
         self.role = LOADING
@@ -151,7 +152,6 @@ class Roles:
         """The same, once this process has proven to be the active one."""
         self.look: Look | None = None
         """The journal at the last report."""
-        self.growth: Final = Growth()
         self.commits: Final = Durations()
         self.recent_commits_us: Final[deque[int]] = deque(maxlen=COMMITS_KEPT)
         self.takeovers = 0
@@ -179,9 +179,9 @@ class Roles:
         """Reports to the database, and looks at the journal."""
         settings, seen, last, former = self.settings, self.follower.seen, self.follower.last, self.look
         report = Report(
-            self.id, settings.name, settings.address, self.role, settings.release, LEVEL,
-            bytes(16) if seen is None else seen.cluster, 0 if seen is None else seen.seq,
-            0 if last is None else last.seq, ports=settings.ports,
+            self.id, settings.name, settings.address, self.role, settings.release, level=LEVEL,
+            cluster=bytes(16) if seen is None else seen.cluster, seen=0 if seen is None else seen.seq,
+            applied=0 if last is None else last.seq, ports=settings.ports,
         )
         gone = [] if former is None else [
             one.id for one in former.reports
@@ -190,7 +190,7 @@ class Roles:
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)
         self.follower.check_cluster(look.head)
-        self.growth.note(self._clock.monotonic_ms(), self.follower.entered_bytes, look.size)
+        self.growth.note(self._clock.monotonic_ms(), self.growth.entered_bytes, look.size)
         self._host.looked(self.follower.seen)
         return look
 
@@ -274,7 +274,9 @@ class Roles:
         cluster, writer, store_id = (self._random.randbytes(16) for _ in range(3))
         first = steps.Identity(store_id, LEVEL), steps.Copied(0), steps.Resigned()
         [body] = steps.bodies_of([steps.encode(step) for step in first])
-        await self._journal.create(Record(1, writer, cluster, 1, 1, body))
+        await self._journal.create(
+            Record(seq=1, writer=writer, cluster=cluster, base=1, timeline=1, body=body)
+        )
         return await self._report()
 
     async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
@@ -296,7 +298,12 @@ class Roles:
             return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
         writer = Writer(
-            self._journal, head.writer, takeover, look.timeline, settings.kept_bytes, settings.body_bytes
+            self._journal,
+            former=head.writer,
+            takeover=takeover,
+            timeline=look.timeline,
+            kept_bytes=settings.kept_bytes,
+            body_bytes=settings.body_bytes,
         )
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
@@ -363,7 +370,7 @@ class Roles:
         self.follower.seen = self.follower.last = writer.acknowledged
 
     def _committed(self, record: Record, took_us: int) -> None:
-        self.follower.entered_bytes += len(record.body) + steps.RECORD_BYTES
+        self.growth.entered_bytes += len(record.body) + steps.RECORD_BYTES
         self.commits.buckets[bisect_left(BOUNDS_US, took_us)] += 1
         self.commits.sum_us += took_us
         self.recent_commits_us.append(took_us)

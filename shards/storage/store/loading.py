@@ -42,8 +42,12 @@ def stored_replicas(meta: Reader) -> Iterator[StoredReplica]:
         index, membership = decode_applied(group, applied)
         staged = meta.get(staged_key(group))
         yield StoredReplica(
-            ReplicaIdentity(group, replica), membership, decode_hard_state(group, hard_state), index, epoch,
-            0 if staged is None else decode_staged(group, staged),
+            identity=ReplicaIdentity(group, replica),
+            membership=membership,
+            hard_state=decode_hard_state(group, hard_state),
+            applied=index,
+            epoch=epoch,
+            epoch_used=0 if staged is None else decode_staged(group, staged),
         )
 
 

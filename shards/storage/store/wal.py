@@ -100,8 +100,13 @@ def check_wal(directory: Path, oldest: int = 0) -> WalReport:
         if int(path.stem) >= oldest:
             check.read(path)
     return WalReport(
-        check.fault, check.last, check.synced, check.cut, tuple(check.later_files), check.resumed,
-        tuple(check.padded),
+        check.fault,
+        check.last,
+        check.synced,
+        check.cut,
+        later_files=tuple(check.later_files),
+        resumed=check.resumed,
+        padded=tuple(check.padded),
     )
 
 

@@ -58,9 +58,10 @@ class Stage:
             batch=lambda: SimpleNamespace(is_empty=False), write=self._write, sync_last=self._sync_last,
             log_times=LogTimes(MemoryNotes(), b""),
         )
-        self.flushes = Flushes(
-            NodeId(node), self.drivers, {}, lambda: self.awaited, settings, writer, 0
+        context: Any = SimpleNamespace(
+            node=NodeId(node), groups=SimpleNamespace(all=self.drivers), connected_peers={}, settings=settings
         )
+        self.flushes = Flushes(context, awaited=lambda: self.awaited, writer=writer, now_ms=0)
         self.round(0)
         self.cut.clear()
         self.batches = self.settled = 0

@@ -71,10 +71,10 @@ class Follower:
         self.system = SimpleNamespace(applying=SimpleNamespace(revision=5))
         self.driver: Any = SimpleNamespace(group=GROUP, applying=self.applying)
         self.asked: list[Any] = []
-        here = Groups()
-        here.all.update({SYSTEM_GROUP: self.system, GROUP: self.driver})
+        context: Any = SimpleNamespace(groups=Groups())
+        context.groups.all.update({SYSTEM_GROUP: self.system, GROUP: self.driver})
         self.checks = LevelChecks(
-            here, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number))
+            context, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number))
         )
         for index, record in enumerate((encode_register(Register(SESSION, 1, 1000)), a_semaphore()), start=1):
             self.applying.take([Entry(Term(1), Index(index), EntryKind.NORMAL, encode_entry(0, [record]))])

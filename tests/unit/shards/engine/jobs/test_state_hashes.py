@@ -13,8 +13,11 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
 from quorate.shards.engine.admin.status import encode_status
 from quorate.shards.engine.jobs.state_hashes import WAITING_MAX, StateHashes
+from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.hashing import StateHash
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.telemetry.counts import Counts
 
 
 def _to(request: int) -> Origin:
@@ -25,7 +28,6 @@ class _Engine:
     """A node with the only replicas of two groups."""
 
     def __init__(self) -> None:
-        self.settings = SimpleNamespace(hashes_timeout_ms=20_000)
         info = SimpleNamespace(replicas=((1, NodeId(1)),))
         self.shard_map = SimpleNamespace(version=1, groups={GroupId(0): info, GroupId(1): info})
         self.applying = SimpleNamespace(is_hashing=False)
@@ -50,12 +52,10 @@ class _Engine:
 
 def _made() -> tuple[_Engine, StateHashes]:
     engine: Any = _Engine()
-    cluster: Any = SimpleNamespace(shard_map=engine.shard_map)
-    unused: Any = None
-    hashes = StateHashes(
-        NodeId(1), cluster, engine.groups, b"b" * 16, {}, unused, engine.settings, engine.send, unused,
-        engine.answer_status,
-    )
+    context = NodeContext(NodeId(1), b"b" * 16, EngineSettings(), Counts())
+    context.cluster.state = SimpleNamespace(shard_map=engine.shard_map)
+    context.groups.all.update(engine.groups)
+    hashes = StateHashes(context, engine.send, comparisons=None, answer=engine.answer_status)
     return engine, hashes
 
 

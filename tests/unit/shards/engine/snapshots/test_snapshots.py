@@ -225,7 +225,7 @@ def test_hashing_of_a_replaced_state_is_finished() -> None:
     receiver = engines.up[NodeId(3)]
     driver, rows = receiver.groups[GROUP], Endless()
     driver.applying._hash_jobs.append(HashJob(b"n" * 16, 1, rows))
-    receiver._hash_turns.add(driver)
+    receiver._hashes.add(driver)
     engines.run(1000)
     assert receiver.snapshots.installed
     assert receiver.groups[GROUP].applying.is_hashing

@@ -36,9 +36,9 @@ class Stage:
         placement: Any = SimpleNamespace(shard_map=shard_map)
         local_groups = Groups()
         local_groups.all[self.driver.group] = self.driver
+        context: Any = SimpleNamespace(cluster=placement, groups=local_groups, outbox=self.outbox)
         self.questions = PartitionLookups(
-            placement, local_groups, self.outbox,
-            lambda part, number, group, record: self.asked.append(Origin(NODE, part, number)),
+            context, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number)),
         )
 
     def use(self, revision: int, type: int, partition: int = 0) -> PrimitiveId:

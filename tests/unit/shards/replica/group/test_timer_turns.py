@@ -53,7 +53,7 @@ async def test_groups_remove_cleared_maps_one_group_at_a_time(
 ) -> None:
     going_on: list[int] = []
     engines: list[Engine] = []
-    pass_turn_on = Engine._pass_turn_on
+    pass_turn_on = Engine._schedule_timers
 
     def count(engine: Any) -> None:
         engines[:] = [engine]
@@ -66,7 +66,7 @@ async def test_groups_remove_cleared_maps_one_group_at_a_time(
         due = [applier.next_deadline_ms for applier in appliers]
         return any(at is not None and at <= one.log_time_ms for at, one in zip(due, appliers, strict=True))
 
-    monkeypatch.setattr(Engine, "_pass_turn_on", count)
+    monkeypatch.setattr(Engine, "_schedule_timers", count)
     async with quorate.embedded(tmp_path) as client:
         large = client.map("large")
         await large.put_many({at: at for at in range(16 * 1000)})

@@ -1,0 +1,32 @@
+"""The state that the parts of one engine share."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.replica.group.groups import Groups
+from quorate.shards.replica.interfaces.settings import EngineSettings
+from quorate.shards.replica.interfaces.surroundings import Disk
+from quorate.shards.replica.messages.forwarding import Forwarding
+from quorate.shards.replica.messages.outbox import Outbox
+from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.telemetry.counts import Counts
+
+
+class NodeContext:
+    """The first argument of the engine's parts. None of these objects is ever replaced, so a part keeps those
+    that it uses in attributes of its own. That saves a lookup for each request."""
+
+    def __init__(self, node: NodeId, boot_id: bytes, settings: EngineSettings, counts: Counts) -> None:
+        self.node: Final = node
+        self.boot_id: Final = boot_id
+        """Changes with each start of the node."""
+        self.settings: Final = settings
+        self.groups: Final = Groups()
+        self.cluster: Final = KnownCluster()
+        self.outbox: Final = Outbox(node, settings.answers_early, counts)
+        self.forwarding: Final = Forwarding(boot_id)
+        self.connected_peers: Final = self.forwarding.connected_peers
+        """The boot id of each connected peer."""
+        self.disk: Final = Disk()
