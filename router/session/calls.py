@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.primitives.errors import (
     ERRORS,
@@ -105,7 +105,6 @@ class Call:
         "kind",
         "link",
         "name",
-        "number",
         "op",
         "order",
         "partition",
@@ -118,6 +117,7 @@ class Call:
         "resolutions",
         "sends",
         "sequence",
+        "serial",
         "size",
         "slot",
         "token",
@@ -152,7 +152,7 @@ class Call:
         """The name that this call resolves, if the core itself asks the catalog."""
         self.watch: Any = None
         """The watch whose name this call resolves, if the core itself asks."""
-        self.number = 0
+        self.serial = 0
         """Increases with each call that the client starts."""
         self.order = 0
         """Increases with each call on a name. For a request to the catalog: the last call that it answers
@@ -424,12 +424,21 @@ class QueryQueue(CallQueue):
         self._asked.clear()
 
 
+class IdleRow(NamedTuple):
+    """A row that the client has left to expire, with all its commands answered."""
+
+    epoch: int
+    """The slot's epoch at that time."""
+    revision: int
+    """The highest revision among the answers."""
+
+
 class SessionContext:
     """What all parts of a session share, and where they report results."""
 
     __slots__ = (
-        "_first_epochs", "_incarnation", "finished", "former_numbers", "has_level_of_holds",
-        "has_many_waits", "has_moved", "lost", "random", "session_id", "settings", "shard_map",
+        "_first_epochs", "_incarnation", "finished", "has_level_of_holds", "has_many_waits", "has_moved",
+        "lost", "random", "session_id", "settings", "shard_map", "used_numbers",
     )
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:
@@ -451,10 +460,9 @@ class SessionContext:
         """By slot: its epoch when the client first numbered commands there."""
         self._incarnation = 0
         """The highest one so far, in any slot."""
-        self.former_numbers: Final[dict[int, dict[int, tuple[int, int] | None]]] = {}
-        """Below level 8, by slot: session numbers that the client has used there. If it left the row to
-        expire with every command answered, each has the slot's epoch then, and the highest revision of an
-        answer."""
+        self.used_numbers: Final[dict[int, dict[int, IdleRow | None]]] = {}
+        """Below level 8, by slot: the session numbers that the client has used there. None stands for a row
+        that no probe can test; see ``former_moves.py``."""
 
     def must_join(self, slot: int) -> bool:
         """Whether the slot has moved since the client first used it. It may then have brought a row of the

@@ -65,7 +65,7 @@ class ClusterUpdates:
             if self._connections.routes.nodes or not is_successor(welcome.cluster_id, self._cluster_id):
                 link.is_foreign = True
                 raise ProtocolError("it belongs to another cluster")
-            self._succeeded(now_ms, welcome.cluster_id)
+            self._on_successor(now_ms, welcome.cluster_id)
         if welcome.boot_id not in self._boot_ids:
             self._boot_ids = [welcome.boot_id, *self._boot_ids[: BOOTS_MAX - 1]]
         if not self._connections.routes.welcomed(link, NodeId(welcome.node_id)):
@@ -74,7 +74,7 @@ class ClusterUpdates:
         self._dispatcher.dirty.update(self._dispatcher.groups)
         return True
 
-    def _succeeded(self, now_ms: int, cluster_id: bytes) -> None:
+    def _on_successor(self, now_ms: int, cluster_id: bytes) -> None:
         """The cluster was restored from a backup, or made of one survivor. Sessions have ended there, and it
         may lack what the former cluster has acknowledged. Revisions go on above the former ones."""
         self._cluster_id = cluster_id
@@ -115,17 +115,17 @@ class ClusterUpdates:
             return
         shard_map = _decode_map(blob)
         routes, context, dispatcher = self._connections.routes, self._context, self._dispatcher
-        former = context.shard_map
+        previous = context.shard_map
         if shard_map.cluster_id != self._cluster_id:
             raise ProtocolError("the shard map belongs to another cluster")
         routes.learn(shard_map)
         context.shard_map = routes.shard_map
-        if former is not None and (
-            former.version < shard_map.version or former.cluster_id != shard_map.cluster_id
+        if previous is not None and (
+            previous.version < shard_map.version or previous.cluster_id != shard_map.cluster_id
         ):
             # The epoch also tells of a slot that has left and come back meanwhile.
-            moved = former.moved_slots(shard_map)
-            dispatcher.moved(now_ms, former, shard_map, moved)
+            moved = previous.moved_slots(shard_map)
+            dispatcher.moved(now_ms, previous, shard_map, moved)
             self._watches.moved(shard_map, moved)
         if context.shard_map is shard_map:
             self._up_to_date()

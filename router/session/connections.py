@@ -9,7 +9,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import SHARED_FRAME_BYTES_MAX
 from quorate.router.session.calls import Call, Trace
-from quorate.router.session.routes import NodeLink, Routes
+from quorate.router.session.routes import NodeLink, Routes, replica_nodes
 from quorate.router.session.settings import Random, SessionSettings
 from quorate.router.wire.connection import JOINS, TRACES, Seen, encode_hello
 from quorate.router.wire.frames import (
@@ -179,16 +179,15 @@ class Connections:
         """Requests the shard map, unless a request is under way."""
         if link.is_up and not self._map_asked:
             self._map_asked = True
-            self.request_map(now_ms, link, known=False)
+            self.request_map(now_ms, link, if_newer=False)
 
-    def request_map(self, now_ms: int, link: NodeLink, *, known: bool) -> None:
-        """Requests the shard map. ``known``: only if it is newer than the client's. Nodes of older releases
-        send theirs in any case."""
+    def request_map(self, now_ms: int, link: NodeLink, *, if_newer: bool) -> None:
+        """Requests the shard map. Nodes of older releases ignore ``if_newer``."""
         shard_map = self.routes.shard_map
         self.expect(now_ms, link)
         link.maps_due += 1
         link.before_map = self.next_request - 1
-        version = shard_map.version if known and shard_map is not None else 0
+        version = shard_map.version if if_newer and shard_map is not None else 0
         items: list[Any] = [version] if version else []
         if JOINS in link.protocol.negotiated.features:
             items = [version, True]
@@ -238,11 +237,8 @@ class Connections:
 
     def dial_replicas(self, now_ms: int, group: GroupId) -> None:
         """Dials all nodes with a replica of the group, since the connected ones cannot reach its leader."""
-        shard_map = self.routes.shard_map
-        info = None if shard_map is None else shard_map.groups.get(group)
-        if info is not None:
-            for _, node in info.replicas:
-                self.dial_node(now_ms, node)
+        for node in replica_nodes(self.routes.shard_map, group):
+            self.dial_node(now_ms, node)
 
     def bypass(self, now_ms: int, busy: NodeLink | None) -> NodeLink | None:
         """Returns another connection than ``busy``, without uploads. If there is none, dials one more node.
@@ -267,7 +263,7 @@ class Connections:
         """Sends a request that the node answers at once, to see whether it is alive. The answer has its
         shard map if that is newer. A new connection gets it in any case, since it names the leaders."""
         if not link.probed:
-            self.request_map(now_ms, link, known=not is_new)
+            self.request_map(now_ms, link, if_newer=not is_new)
             link.probed, link.probed_ms = True, now_ms
 
     def expect(self, now_ms: int, link: NodeLink) -> None:

@@ -35,17 +35,16 @@ from quorate.router.session.groups import GroupSession
 from quorate.router.session.keepalives import Keepalives
 from quorate.router.session.leases import LeaseClock, SlotLease
 from quorate.router.session.node_requests import NodeRequests
-from quorate.router.session.reads import ReplicaReads
+from quorate.router.session.reads import MISROUTED, ReplicaReads
 from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.routes import NodeLink
-from quorate.router.session.settings import Random, SessionSettings
+from quorate.router.session.settings import Random, SessionSettings, doubled_ms
 from quorate.router.session.streams import SessionWatch
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import JOINS, MOVES, decode_welcome
 from quorate.router.wire.frames import AnswerReader, FrameKind, NoFrame, decode_control
 
-_ROUTING: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
 ANOTHER_PORT: Final = "it speaks another protocol; connect to the address of its --listen"
 _TRIES_ALONE_MAX: Final = 8
 """An election ends within so many refusals. After more, the node may be cut off from the group's leader."""
@@ -163,7 +162,7 @@ class SessionCore:
     def resolve(self, now_ms: int, ref: Reference, *, create: bool = False, token: Any = None) -> Call:
         """Starts resolving ``ref``, and creates the primitive if ``create`` is set. The answer is None if it
         does not exist. Otherwise ``ref`` has its id and partitions when the call is finished."""
-        call = self._dispatcher.make(CallKind.RESOLVE, ref, 0, [], b"", None, None)
+        call = self._dispatcher.make(CallKind.RESOLVE, ref, 0, [])
         call.create, call.token = create, token
         return self._dispatcher.start(now_ms, call)
 
@@ -265,7 +264,7 @@ class SessionCore:
         """Asks a connected node for the cluster's level, which comes with the shard map."""
         for link in self._routes.nodes.values():
             if not link.is_silent and JOINS in link.protocol.negotiated.features:
-                self._connections.request_map(now_ms, link, known=True)
+                self._connections.request_map(now_ms, link, if_newer=True)
                 return
 
     def lease(self, group: int) -> LeaseClock | None:
@@ -365,11 +364,7 @@ class SessionCore:
         self.node_requests.dropped(link)
         self._reads.dropped(link)
         self.watches.dropped(link)
-        for group in self.groups.values():
-            if group.link is link:
-                group.rewind()
-                group.link = None
-                self._dirty[group.group] = group
+        self._reroute_groups(link)
         fatal_error = self._routes.fatal_error
         if fatal_error is not None:
             self._dispatcher.resolver.give_up(fatal_error)
@@ -377,6 +372,13 @@ class SessionCore:
         if self.denied is None and (mismatch := self._routes.mismatch) is not None:
             self.denied = mismatch
             self.lose_leases(now_ms)  # The new cluster may grant the same locks to others.
+
+    def _reroute_groups(self, link: NodeLink) -> None:
+        for group in self.groups.values():
+            if group.link is link:
+                group.rewind()
+                group.link = None
+                self._dirty[group.group] = group
 
     # --- Received frames ----------------------------------------------------------------------------
 
@@ -392,9 +394,9 @@ class SessionCore:
         elif kind == FrameKind.WATCH_ENDED:
             self.watches.on_ended(now_ms, link, payload)
         elif kind == FrameKind.WELCOME:
-            former = self._routes.nodes.get(NodeId(decode_welcome(payload).node_id))
-            if former is not None and former.is_silent:  # It has frozen, and a standby has taken over.
-                self._close(now_ms, former)
+            previous = self._routes.nodes.get(NodeId(decode_welcome(payload).node_id))
+            if previous is not None and previous.is_silent:  # It has frozen, and a standby has taken over.
+                self._close(now_ms, previous)
             is_of_use = self._cluster.on_welcome(now_ms, link, payload)
             self._denials.served()
             if not is_of_use:
@@ -486,7 +488,7 @@ class SessionCore:
             return
         code = answer.code
         if code > Code.CONDITION and (
-            code in _ROUTING
+            code in MISROUTED
             or (code == Code.OVERLOADED and not answer.revision)
             or (code == Code.UPGRADE_NEEDED and call.sends < _UPGRADE_SENDS_MAX)
         ):
@@ -700,16 +702,12 @@ class SessionCore:
         self.node_requests.silenced(link)
         self._reads.dropped(link)
         self.watches.silenced(link)
-        for group in self.groups.values():
-            if group.link is link:
-                group.rewind()
-                group.link = None
-                self._dirty[group.group] = group
+        self._reroute_groups(link)
 
     def _stalled(self, now_ms: int, group: GroupSession) -> None:
         """Tries a group that does not answer through another node."""
         link = group.link
-        group.stall_ms = min(2 * group.stall_ms, self.settings.stall_max_ms)
+        group.stall_ms = doubled_ms(group.stall_ms, 1, self.settings.stall_max_ms)
         self._calm_ms[group.group] = now_ms + 2 * group.stall_ms
         if link is not None:
             self._routes.avoid(now_ms, group.group, link)

@@ -59,8 +59,8 @@ class Dispatcher:
         """By moved slot: what the client had seen of its former owner, and of the new one at that time."""
 
     def make(
-        self, kind: int, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None,
-        partition: int | None,
+        self, kind: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
+        key: bytes | None = None, partition: int | None = None,
     ) -> Call:
         """Creates a user's call. Raises :class:`Overloaded` if too many calls are under way, and
         :class:`TooLarge` if the arguments or the body are over their limit."""
@@ -90,7 +90,7 @@ class Dispatcher:
             if count >= self.context.settings.deferred_a_thing_max:
                 raise Overloaded(f"this client has {count} calls that wait for {shown_name(ref.name)}")
             self._deferred[thing] = count + 1
-        self._started = call.number = self._started + 1
+        self._started = call.serial = self._started + 1
         self.count(call)
         if call.kind == CallKind.COMMAND:
             self.has_new_commands = True
@@ -147,16 +147,16 @@ class Dispatcher:
             group = self.groups[group_id] = GroupSession(group_id, self.context)
         return group
 
-    def moved(self, now_ms: int, former: ShardMap, present: ShardMap, moved: frozenset[int]) -> None:
+    def moved(self, now_ms: int, previous: ShardMap, present: ShardMap, moved: frozenset[int]) -> None:
         """Moves calls after slots went to other groups. Whichever replica serves a moved slot has all that
         the client saw there, so reads go on with what the client has seen of the new owner. The former
         owner's revisions count only for positions, until the new owner has answered."""
         self.context.has_moved = self.context.has_moved or bool(moved)
         for slot in moved:
-            before = self.groups.get(former.group(slot))
+            before = self.groups.get(previous.group(slot))
             if before is not None:
-                known = self._inherited.get(slot, (0, 0))[0]
-                self._inherited[slot] = max(known, before.seen_in(slot)), self.group(present.group(slot)).seen
+                seen = max(self._inherited.get(slot, (0, 0))[0], before.seen_in(slot))
+                self._inherited[slot] = seen, self.group(present.group(slot)).seen
         calls: list[Call] = []
         held = [(slot, group) for group in self.groups.values() for slot in group.slots() if slot in moved]
         for slot, source in held:

@@ -15,13 +15,13 @@ from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer
-from quorate.router.session.calls import Call, SessionContext, session_lost
+from quorate.router.session.calls import Call, IdleRow, SessionContext, session_lost
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.pipelines import Pipeline
 from quorate.router.session.registrations import Event, Registration, RegistrationState, end_request
 from quorate.router.session.slot_commands import Pace
 
-FORMER_NUMBERS_MAX: Final = 32
+USED_NUMBERS_MAX: Final = 32
 """The client remembers this many former session numbers for a slot. Groups have long forgotten older ones."""
 MOVED_KEPT_MAX: Final = 256
 """If more slots have moved to the group, all join the client's own registration as soon as they are idle,
@@ -45,28 +45,28 @@ class ProbingRegistration(Registration):
         """Probes each slot that is about to begin anew under a number that the client has used there before:
         the slot has returned, or two groups gave the same number. Gives up the number if a probe would not
         do, since a former command may still arrive, or wait in the slot."""
-        context, former = self._context, self._context.former_numbers
-        if not former or context.has_level_of_holds or self.state is not _READY:
+        context, used = self._context, self._context.used_numbers
+        if not used or context.has_level_of_holds or self.state is not _READY:
             return
         for slot, pipeline in self.active.items():
-            if not pipeline.has_numbers and slot in former and self.number in former[slot]:
-                left = former[slot][self.number]
-                if left is None or left[0] >= context.epoch(slot):
-                    self.give_up_number()
+            if not pipeline.has_sequences and slot in used and self.number in used[slot]:
+                row = used[slot][self.number]
+                if row is None or row.epoch >= context.epoch(slot):
+                    self.give_up_session_number()
                     return
-                pipeline.probe(left[1])
+                pipeline.probe(row.revision)
 
     def _applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
         probed = pipeline.probed_revision
         if probed and (answer.code != Code.OK or answer.revision <= probed):
             pipeline.settle(call)  # The former row is still there.
             if self.state is _READY:
-                self.give_up_number()
+                self.give_up_session_number()
         else:
             pipeline.probed_revision = 0
             super()._applied(pipeline, call, answer)
 
-    def give_up_number(self) -> None:
+    def give_up_session_number(self) -> None:
         """Stops using the number. The client loses what it holds under it."""
         is_busy = self.is_busy
         self._lapse(is_busy)
@@ -74,24 +74,24 @@ class ProbingRegistration(Registration):
             self._lose_all_deferred()
         else:
             self._happened(Event.DRAINED)
-            self._drop_numbers()
+            self._end_pipelines()
 
-    def _end_numbering(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+    def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
         context = self._context
-        if pipeline.has_numbers and not context.has_level_of_holds:
-            is_left = self.state is _READY and pipeline.is_idle and pipeline.has_row
-            used = context.former_numbers.setdefault(pipeline.slot, {})
+        if pipeline.has_sequences and not context.has_level_of_holds:
+            is_idle = self.state is _READY and pipeline.is_idle and pipeline.has_row
+            used = context.used_numbers.setdefault(pipeline.slot, {})
             used.pop(self.number, None)
-            used[self.number] = (context.epoch(pipeline.slot), pipeline.revision) if is_left else None
-            if len(used) > FORMER_NUMBERS_MAX:
+            used[self.number] = IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
+            if len(used) > USED_NUMBERS_MAX:
                 del used[next(iter(used))]
-        return super()._end_numbering(pipeline, error)
+        return super()._end_pipeline(pipeline, error)
 
     def remove(self, slot: int) -> list[Call]:
         """Ends a slot's numbering. Returns the calls that are to be sent under another one."""
         self.hold_back(slot)
         pipeline = self.pipelines.pop(slot, None)
-        return [] if pipeline is None else self._end_numbering(pipeline).waiting.drain()
+        return [] if pipeline is None else self._end_pipeline(pipeline).waiting.drain()
 
 
 class MovedRegistration(ProbingRegistration):
@@ -122,23 +122,23 @@ class MovedRegistration(ProbingRegistration):
         """The group does not know this registration, although its lease holds: the session had nothing in the
         slot when that moved, so no command that was sent took effect."""
 
-    def inherit(self, now_ms: int, former: Registration) -> None:
+    def inherit(self, now_ms: int, previous: Registration) -> None:
         """Takes over this registration's slot, which came from another group: its commands, its number and
         its lease as the former group last confirmed it."""
         slot = self.slot
-        self._source = former
-        if isinstance(former, MovedRegistration):
-            self._source, self._is_unknown = former._source, former._is_unknown
-        self.state, self.number, self.lease = former.state, former.number, former.lease
-        if former.state is RegistrationState.LEAVING:
+        self._source = previous
+        if isinstance(previous, MovedRegistration):
+            self._source, self._is_unknown = previous._source, previous._is_unknown
+        self.state, self.number, self.lease = previous.state, previous.number, previous.lease
+        if previous.state is RegistrationState.LEAVING:
             self._end_request = end_request(self._context, self.group, self.number, slot)
             return
-        pipeline = self.pipelines[slot] = former.pipelines.pop(slot)
-        former.hold_back(slot)
-        if pipeline.has_numbers:  # There may be a row, even if no answer has shown it yet.
+        pipeline = self.pipelines[slot] = previous.pipelines.pop(slot)
+        previous.hold_back(slot)
+        if pipeline.has_sequences:  # There may be a row, even if no answer has shown it yet.
             self._wanted_until_ms = now_ms + self._context.settings.idle_ms
-        if former.state is _READY and former.lease is not None:
-            self.lease = former.lease.successor(self.group)
+        if previous.state is _READY and previous.lease is not None:
+            self.lease = previous.lease.successor(self.group)
             if pipeline.lease is not None:
                 pipeline.lease.follow(self.lease)
             self.keepalive_ms = now_ms
@@ -192,7 +192,7 @@ class MovedRegistration(ProbingRegistration):
     def _ended(self) -> None:
         if self.state is _READY and self._may_be_unknown:
             self._is_unknown = True
-            self._lapse(is_told=False)
+            self._lapse(is_reported=False)
         else:
             super()._ended()
 
@@ -206,7 +206,7 @@ class MovedRegistration(ProbingRegistration):
         pipeline.forget_requests()
         for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
             self._refused(pipeline, sent, is_unapplied=True)
-        pipeline.forget_numbers()
+        pipeline.forget_sequences()
 
 
 def _holds_or_waits(registration: Registration) -> bool:
@@ -243,16 +243,16 @@ class FormerMoves:
                 return False
         return True
 
-    def take_over(self, now_ms: int, slot: int, former: FormerMoves) -> list[Call]:
-        """Takes over a slot that moved here from ``former``, which may be this group. Returns the calls that
-        have no number yet, if the slot's numbering ends."""
-        own, came = self.own, former.moved_in.pop(slot, None)
-        if came is None and former.own.state is not _READY and former.own.state is not _LAPSED:
-            return former.own.remove(slot)
+    def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
+        """Takes over a slot that moved here from ``previous``, which may be this group. Returns the calls
+        that have no number yet, if the slot's numbering ends."""
+        own, arrived = self.own, previous.moved_in.pop(slot, None)
+        if arrived is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
+            return previous.own.remove(slot)
         moved = self.moved_in[slot] = MovedRegistration(own.group, slot, self._context, self._pace)
-        moved.inherit(now_ms, came or former.own)
-        if came is not None:
-            moved.barred_in = [one for one in came.barred_in if one is not own]
+        moved.inherit(now_ms, arrived or previous.own)
+        if arrived is not None:
+            moved.barred_in = [one for one in arrived.barred_in if one is not own]
         if own.number == moved.number:
             moved.barred_in.append(own)
             moved.is_shared = slot in moved.pipelines and not moved.pipelines[slot].has_row
@@ -264,12 +264,12 @@ class FormerMoves:
         """Gives up what may depend on the client's own registration, since that ends."""
         for moved in self.moved_in.values():
             if moved.is_shared and moved.state is _READY:
-                moved.give_up_number()
+                moved.give_up_session_number()
 
     def join_moved(self, now_ms: int) -> None:
         """Moves slots that came from other groups to the client's own registration, if nothing depends on the
         former one any more."""
-        own, former = self.own, self._context.former_numbers
+        own, used = self.own, self._context.used_numbers
         are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
         for slot, moved in list(self.moved_in.items()):
             if moved.state is _READY:
@@ -277,7 +277,7 @@ class FormerMoves:
                 if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
                     continue
                 # Under a number that the slot knows already, new commands would count as former ones.
-                is_used = own.number == moved.number or (slot in former and own.number in former[slot])
+                is_used = own.number == moved.number or (slot in used and own.number in used[slot])
                 if is_used and own.state is _READY:
                     continue
             elif not moved.is_over:

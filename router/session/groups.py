@@ -39,7 +39,7 @@ class GroupSession(Pace):
         "_beyond",
         "_context",
         "_encoder",
-        "_former",
+        "_former_moves",
         "_refusals",
         "_refused",
         "_refused_queries",
@@ -62,11 +62,11 @@ class GroupSession(Pace):
         self._context: Final = context
         self.link: NodeLink | None = None
         """The connection that the group was last reached by."""
-        self._former: Final = FormerMoves(group, context, self)
-        self.own: Final[Registration] = self._former.own
+        self._former_moves: Final = FormerMoves(group, context, self)
+        self.own: Final[Registration] = self._former_moves.own
         """The registration that the client made itself."""
         self.joins: Final = Joins(group, context, self, self.own)
-        self.moved_in: Final = self._former.moved_in
+        self.moved_in: Final = self._former_moves.moved_in
         """Below level 8: the registrations that came with slots, by slot."""
         self.queries: Final = QueryQueue()
         self._encoder: Final = QueryEncoder()
@@ -111,7 +111,7 @@ class GroupSession(Pace):
 
     # --- Calls --------------------------------------------------------------------------------------
 
-    def keeper(self, slot: int) -> SlotCommands:
+    def commands_of(self, slot: int) -> SlotCommands:
         """What has a slot's commands."""
         if self.joins.pipelines and slot in self.joins.pipelines:
             return self.joins
@@ -128,14 +128,14 @@ class GroupSession(Pace):
         if call.kind == CallKind.QUERY:
             self.queries.push(call)
             return
-        keeper = self.keeper(call.slot)
-        keeper.add(call)
+        commands = self.commands_of(call.slot)
+        commands.add(call)
         if self._refused and call.slot in self._refused:
-            keeper.hold_back(call.slot)
+            commands.hold_back(call.slot)
 
     def pipeline(self, slot: int) -> Pipeline:
         """The commands of a slot."""
-        return self.keeper(slot).pipeline(slot)
+        return self.commands_of(slot).pipeline(slot)
 
     def cancel(self, call: Call) -> Call | None:
         """Cancels a call. A no-op takes the number of a command that was sent. For a deferred command,
@@ -145,7 +145,7 @@ class GroupSession(Pace):
             call.forget_request()
             self.queries.settle(call)
             return None
-        return self.keeper(call.slot).withdraw(call)
+        return self.commands_of(call.slot).withdraw(call)
 
     def collect(self, call: Call) -> None:
         """The caller has the answer to a call whose answer was kept, so its number may be acknowledged."""
@@ -157,11 +157,11 @@ class GroupSession(Pace):
         """Whether an answer to the call still matters."""
         if call.kind != CallKind.COMMAND:
             return self.queries.expects(call)
-        return self.keeper(call.slot).expects(call)
+        return self.commands_of(call.slot).expects(call)
 
     def slot_lease(self, slot: int) -> SlotLease | None:
         """The lease that covers a slot; None before the first registration."""
-        return self.keeper(slot).slot_lease(slot)
+        return self.commands_of(slot).slot_lease(slot)
 
     @property
     def has_work(self) -> bool:
@@ -180,7 +180,7 @@ class GroupSession(Pace):
         """
         if len(self.queries) or self.queries.is_waiting or self.own.is_in_use:
             return True
-        return self.joins.is_in_use or self._former.needs_own
+        return self.joins.is_in_use or self._former_moves.needs_own
 
     @property
     def holds_anything(self) -> bool:
@@ -190,11 +190,11 @@ class GroupSession(Pace):
     @property
     def is_withdrawing(self) -> bool:
         """Whether commands are under way that withdraw a call or release a grant."""
-        keepers: list[SlotCommands] = [self.joins, *self.registrations()]
+        all_commands: list[SlotCommands] = [self.joins, *self.registrations()]
         return any(
             call.carry_on and not call.deferred
-            for keeper in keepers
-            for pipeline in keeper.pipelines.values()
+            for commands in all_commands
+            for pipeline in commands.pipelines.values()
             for call in pipeline.calls()
         )
 
@@ -204,9 +204,9 @@ class GroupSession(Pace):
         """Adds the requests that may be sent now. Returns whether there was room for all."""
         joins = self.joins
         if self.moved_in:
-            self._former.join_moved(now_ms)
+            self._former_moves.join_moved(now_ms)
         if self.own.renew(now_ms, joins.needs_registration):
-            self._former.end_shared()
+            self._former_moves.end_shared()
         if not self.own.add_control_requests(now_ms, outgoing):
             return False
         if self._context.has_moved:
@@ -218,7 +218,7 @@ class GroupSession(Pace):
             record = self._encoder.encode(query, self._context.epoch(query.slot))
             if not outgoing.add(self.group, query, record):
                 return False
-        if self.moved_in and not self._former.add_requests(now_ms, outgoing):
+        if self.moved_in and not self._former_moves.add_requests(now_ms, outgoing):
             return False
         return self.own.add_commands(now_ms, outgoing)
 
@@ -249,7 +249,7 @@ class GroupSession(Pace):
             return
         if call.kind == CallKind.REGISTER and answer.code not in _OF_REGISTER:
             self.joins.refuse_waiting(answer)
-        self.keeper(call.slot).answered(now_ms, call, answer)
+        self.commands_of(call.slot).answered(now_ms, call, answer)
 
     # --- Time ---------------------------------------------------------------------------------------
 
@@ -327,7 +327,7 @@ class GroupSession(Pace):
             registration.check_lease(now_ms)
         self.joins.check(now_ms)
         if self.moved_in:
-            self._former.join_moved(now_ms)
+            self._former_moves.join_moved(now_ms)
 
     def hasten_keepalives(self, now_ms: int) -> None:
         """Renews the leases at once, because another node serves the group."""
@@ -352,7 +352,7 @@ class GroupSession(Pace):
             self._refused_queries.push(call)
         else:
             self._refused[call.slot] = None
-            self.keeper(call.slot).hold_back(call.slot)
+            self.commands_of(call.slot).hold_back(call.slot)
 
     def retry_refused(self, now_ms: int) -> None:
         """Sends refused calls again when it is time."""
@@ -362,10 +362,10 @@ class GroupSession(Pace):
     def _release_refused(self) -> None:
         refused, self._refused, self._refused_until_ms = self._refused, {}, 0
         for slot in refused:
-            keeper = self.keeper(slot)
-            pipeline = keeper.pipelines.get(slot)
+            commands = self.commands_of(slot)
+            pipeline = commands.pipelines.get(slot)
             if pipeline is not None:
-                keeper.rewind_pipeline(pipeline)
+                commands.rewind_pipeline(pipeline)
         for query in reversed(self._refused_queries.drain()):
             self.queries.push_front(query)
 
@@ -395,13 +395,13 @@ class GroupSession(Pace):
         yield from self.joins.pipelines
         yield from self.moved_in
 
-    def take_over(self, now_ms: int, slot: int, former: GroupSession) -> list[Call]:
-        """Takes over a slot that moved here from ``former``, which may be this group. Returns the calls that
+    def take_over(self, now_ms: int, slot: int, source: GroupSession) -> list[Call]:
+        """Takes over a slot that moved here from ``source``, which may be this group. Returns the calls that
         have no number yet, if the slot's numbering ends."""
         if not self._context.has_level_of_holds:
-            return self._former.take_over(now_ms, slot, former._former)
-        pipeline, lease = former.keeper(slot).hand_over(slot)
-        former.moved_in.pop(slot, None)
+            return self._former_moves.take_over(now_ms, slot, source._former_moves)
+        pipeline, lease = source.commands_of(slot).hand_over(slot)
+        source.moved_in.pop(slot, None)
         if lease is None:
             return pipeline.waiting.drain()
         self.joins.arrived(now_ms, pipeline, lease)
@@ -413,7 +413,7 @@ class GroupSession(Pace):
         for registration in self.registrations():
             registration.forget()
         self._lose_joins()
-        self._former.join_moved(now_ms)
+        self._former_moves.join_moved(now_ms)
         self.queries.ask_again()
         self.link = self.waiting_since_ms = None
 
@@ -429,7 +429,7 @@ class GroupSession(Pace):
 
     def leave(self) -> None:
         """Ends the client's own registration."""
-        self._former.end_shared()
+        self._former_moves.end_shared()
         self.own.leave()
 
     def close(self) -> bool:

@@ -16,7 +16,7 @@ from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind
 from quorate.router.session.connections import Connections
 from quorate.router.session.routes import NodeLink
-from quorate.router.session.streams import StreamsByGroup, WatchStream
+from quorate.router.session.streams import SessionWatch, StreamsByGroup, WatchStream
 
 LEADER_MS: Final = 20
 """A stream that delays an answer for this long moves to the leader's node if that is connected, since the
@@ -52,8 +52,8 @@ class StreamOwner(Protocol):
     def ask(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
         """Moves a stream to another node."""
 
-    def fail(self, now_ms: int, stream: WatchStream, error: QuorateError) -> None:
-        """Ends the stream's watch."""
+    def fail(self, now_ms: int, watch: SessionWatch, error: QuorateError) -> None:
+        """Ends a watch with an error."""
 
 
 class HeldAnswers:
@@ -130,13 +130,13 @@ class HeldAnswers:
     def _resolve_delay(self, now_ms: int, stream: WatchStream, first: Held, waited_ms: int) -> None:
         if stream.is_served and stream.is_full:
             if waited_ms >= FULL_MS:
-                self._owner.fail(now_ms, stream, WatchOverflow(
+                self._owner.fail(now_ms, stream.watch, WatchOverflow(
                     "the watch's buffer was full while an answer waited for its events: take events faster or"
                     " use a larger buffer, and resume from the position"
                 ))
         elif waited_ms >= WAIT_MS:
             text = "no reachable replica has the events that an answer depends on; resume from the position"
-            self._owner.fail(now_ms, stream, Unavailable(text))
+            self._owner.fail(now_ms, stream.watch, Unavailable(text))
         elif stream.is_served and now_ms >= stream.moved_ms + MOVE_MS:
             link = self._link_ahead(stream, first, waited_ms)
             if link is not None:

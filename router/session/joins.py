@@ -80,9 +80,9 @@ class Joins(SlotCommands):
 
     # --- Coming and going ---------------------------------------------------------------------------
 
-    def arrived(self, now_ms: int, pipeline: Pipeline, former: LeaseClock) -> None:
+    def arrived(self, now_ms: int, pipeline: Pipeline, previous: LeaseClock) -> None:
         """Takes a slot whose numbering goes on, with its lease as the former group last confirmed it."""
-        clock = former.successor(self.group)
+        clock = previous.successor(self.group)
         if pipeline.lease is not None:
             pipeline.lease.follow(clock)
         pipeline.forget_requests()
@@ -122,7 +122,7 @@ class Joins(SlotCommands):
             clock.lose()
             if clock.is_in_use or pipeline.is_busy:
                 self._context.lost.append(clock)
-        return self._end_numbering(pipeline)
+        return self._end_pipeline(pipeline)
 
     def _lose(self, slot: int) -> None:
         """Gives up a row. If the registration may have it, a new incarnation must take its place: the
@@ -147,7 +147,7 @@ class Joins(SlotCommands):
             is_needed, pipeline = join.clock is not None and self._is_used(slot), self._pop(slot)
             if join.clock is not None:
                 join.clock.lose()
-            for call in self._end_numbering(pipeline, client_closed).waiting.drain():
+            for call in self._end_pipeline(pipeline, client_closed).waiting.drain():
                 self._context.finish(call, None, client_closed())
             if is_needed:
                 self._put(Pipeline(slot), None)

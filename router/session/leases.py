@@ -80,8 +80,7 @@ class LeaseClock:
         """Returns one of ``LeaseState``."""
         if not self.is_alive(now_ms):
             return LeaseState.LOST
-        deferred = now_ms - self.confirmed_ms > self._suspended_after_ms
-        return LeaseState.SUSPENDED if deferred else LeaseState.CONNECTED
+        return LeaseState.SUSPENDED if now_ms >= self.suspends_ms() else LeaseState.CONNECTED
 
     def suspends_ms(self) -> int:
         """When the lease becomes suspended unless the group confirms it before."""
@@ -126,8 +125,8 @@ class SlotLease:
 
     def follow(self, clock: LeaseClock) -> None:
         """The slot has moved, and ``clock`` is its lease now."""
-        former, self.clock = self.clock, clock
-        former.hold_count -= self._hold_count
+        previous, self.clock = self.clock, clock
+        previous.hold_count -= self._hold_count
         clock.hold_count += self._hold_count
-        former.watchers -= self._watchers
+        previous.watchers -= self._watchers
         clock.watchers |= self._watchers

@@ -41,7 +41,7 @@ _NOT_HELD: Final = _RESOLVED._replace(code=Code.CONDITION)
 class NameEntry:
     """A name, and the calls that wait for its resolution."""
 
-    __slots__ = ("absent_up_to", "ahead", "differs", "former", "found", "key", "request", "slot", "waiting")
+    __slots__ = ("absent_up_to", "ahead", "differs", "found", "key", "previous", "request", "slot", "waiting")
 
     def __init__(self, key: tuple[str, str], slot: SlotId) -> None:
         self.key: Final = key
@@ -57,7 +57,7 @@ class NameEntry:
         self.differs = False
         """Whether the catalog has just refused a call's configuration. Then the name is looked up, so that
         the error can name both."""
-        self.former: Resolved | None = None
+        self.previous: Resolved | None = None
         """The name's deleted primitive, if calls waited for it. They create the name with its settings."""
 
 
@@ -153,7 +153,7 @@ class NameResolver:
                 self._refuse(entry, call, error)
         elif answer is not None and answer.code == Code.OK:
             try:
-                entry.found, entry.former = decode_found(answer.result), None
+                entry.found, entry.previous = decode_found(answer.result), None
                 self.found.append(entry.key)
             except struct.error as damage:
                 self._refuse(entry, call, ProtocolError(f"the catalog's answer cannot be decoded: {damage}"))
@@ -176,7 +176,7 @@ class NameResolver:
             call.resolutions = 0  # It has reached its primitive.
             last = ref.last
             if last is not None and last.primitive == call.primitive and ref.config is None:
-                self._entry(ref, shard_map).former = last
+                self._entry(ref, shard_map).previous = last
         call.resolutions += 1
         if ref is None or call.resolutions > RESOLUTIONS_MAX:
             text = "the primitive was deleted and created again too often while the call was tried"
@@ -205,7 +205,7 @@ class NameResolver:
                 ahead.pop()
             if not ahead:
                 del self.held[entry.key]
-                for call in sorted(entry.waiting.drain(), key=_number):
+                for call in sorted(entry.waiting.drain(), key=_serial):
                     entry.waiting.push(call)
                 ready += self._advance(entry)
         return ready
@@ -244,8 +244,8 @@ class NameResolver:
         ref = call.ref
         if call.create and ref is not None and not entry.differs:
             args, body = create_arguments(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
-            if entry.former is not None and ref.config is None and call.resolutions:
-                args[3], body = entry.former.spread, entry.former.config
+            if entry.previous is not None and ref.config is None and call.resolutions:
+                args[3], body = entry.previous.spread, entry.previous.config
             question = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.CREATE, pack(args), body)
             question.deferred = True  # It waits while the name is being deleted.
         else:
@@ -315,8 +315,8 @@ class NameResolver:
         return [call]
 
 
-def _number(call: Call) -> int:
-    return call.number
+def _serial(call: Call) -> int:
+    return call.serial
 
 
 def _fits(ref: Reference, found: Found, asked: int) -> bool:

@@ -148,7 +148,7 @@ class NodeRequests:
             if call.type == _MAP:
                 due = self._maps[call] = {}
                 for asked in links if call.op else (link,):
-                    self._connections.request_map(now_ms, asked, known=True)
+                    self._connections.request_map(now_ms, asked, if_newer=True)
                     due[asked] = asked.maps_due
                 continue
             self._asked[self._next] = (call, link)

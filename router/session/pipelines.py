@@ -102,7 +102,7 @@ class Pipeline:
         return self.revision > 0
 
     @property
-    def has_numbers(self) -> bool:
+    def has_sequences(self) -> bool:
         """Whether any command has got a number."""
         return self._next > 1
 
@@ -116,7 +116,7 @@ class Pipeline:
             for call in held.values():
                 call.forget_request()
 
-    def forget_numbers(self) -> None:
+    def forget_sequences(self) -> None:
         """No command that got a number took effect, and none can any more."""
         self._next = 1
 

@@ -18,13 +18,13 @@ from quorate.primitives.wire.records import U32, Answer, Read
 from quorate.router.session.calls import Call, CallQueue, QueryEncoder, ReplicaRead, SessionContext, error_of
 from quorate.router.session.connections import Connections, Outgoing
 from quorate.router.session.groups import GroupSession
-from quorate.router.session.routes import NodeLink
+from quorate.router.session.routes import NodeLink, replica_nodes
 
 PATIENCE_MS: Final = 1000
 """The client gives up a replica after this long. Nodes that cannot serve refuse sooner."""
 DIAL_MS: Final = 300
 """A query waits this long for a connection to a replica."""
-REFUSALS: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
+MISROUTED: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
 
 
 class GroupReads:
@@ -114,12 +114,8 @@ class ReplicaReads:
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Returns the connection to the preferred replica that is reachable, and dials better ones."""
-        shard_map, routes = self._context.shard_map, self._connections.routes
-        info = None if shard_map is None else shard_map.groups.get(group)
-        if info is None:
-            return None
-        nodes = sorted((node for _, node in info.replicas), key=self._rank)
-        for node in nodes:
+        routes = self._connections.routes
+        for node in sorted(replica_nodes(self._context.shard_map, group), key=self._rank):
             if self._avoided.get((group, node), 0) > now_ms:
                 continue
             link = routes.nodes.get(node)
@@ -142,10 +138,8 @@ class ReplicaReads:
         return now_ms < until_ms and not self._is_avoided_everywhere(now_ms, group)
 
     def _is_avoided_everywhere(self, now_ms: int, group: GroupId) -> bool:
-        shard_map = self._context.shard_map
-        info = None if shard_map is None else shard_map.groups.get(group)
-        replicas = () if info is None else info.replicas
-        return all(self._avoided.get((group, node), 0) > now_ms for _, node in replicas)
+        nodes = replica_nodes(self._context.shard_map, group)
+        return all(self._avoided.get((group, node), 0) > now_ms for node in nodes)
 
     def _avoid(self, now_ms: int, group: GroupId, node: NodeId | None) -> None:
         if node is not None:
@@ -160,7 +154,7 @@ class ReplicaReads:
         reads, code = self._groups.get(GroupId(call.group)), answer.code
         if reads is not None:
             reads.asked.pop(call, None)
-        if code in REFUSALS:
+        if code in MISROUTED:
             self._avoid(now_ms, GroupId(call.group), link.node_id)
             if code == Code.NOT_LEADER and len(answer.result) == 4:
                 self._connections.routes.leaders[GroupId(call.group)] = NodeId(U32.unpack(answer.result)[0])

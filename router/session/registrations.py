@@ -175,7 +175,7 @@ class Registration(SlotCommands):
         which ends the former registration with the group."""
         if self.state is _LAPSED and self.is_drained:
             self._happened(Event.DRAINED)
-            self._drop_numbers()
+            self._end_pipelines()
         if (self.state is _NONE or self.state is _LEAVING) and (is_needed or self.active):
             self._begin_registration(now_ms)
             return True
@@ -241,7 +241,7 @@ class Registration(SlotCommands):
         self.lease.lose()
         self._happened(Event.LEAVES)
         self._end_request = end_request(self._context, self.group, self.number, self.slot)
-        self._drop_numbers(client_closed)
+        self._end_pipelines(client_closed)
 
     def lose_lease(self, now_ms: int) -> None:
         """Gives the lease up early; the group releases its locks and other holdings at once."""
@@ -290,13 +290,13 @@ class Registration(SlotCommands):
                 pipeline.out_of_order = 0
             filler = pipeline.fill_gap(call)
             if call.deferred and call.sends > 1:
-                self._withdraw_former(filler)
+                self._withdraw_refused(filler)
             self._context.conclude(call, answer)
             self._resend(now_ms, pipeline)
         else:
             self._applied(pipeline, call, answer)
 
-    def _withdraw_former(self, filler: Call) -> None:
+    def _withdraw_refused(self, filler: Call) -> None:
         """Withdraws a refused command, which the group may have accepted when it was sent before. It may
         still wait there, and would take a grant that no caller gets. This happens if the client loses a right
         in between."""
@@ -435,11 +435,11 @@ class Registration(SlotCommands):
                 if call.sends > 1 or call.is_attend:
                     self._lose_deferred(call)
 
-    def _lapse(self, is_told: bool = True) -> None:
+    def _lapse(self, is_reported: bool = True) -> None:
         self._happened(Event.LOST)
         if self.lease is not None:
             self.lease.lose()
-            if is_told:
+            if is_reported:
                 self._context.lost.append(self.lease)
         self.active.update(self.pipelines)
 
@@ -458,11 +458,11 @@ class Registration(SlotCommands):
         """Whether no caller waits for a command that was sent."""
         return all(pipeline.is_drained for pipeline in self.pipelines.values())
 
-    def _drop_numbers(self, error: Callable[[], SessionLost] = session_lost) -> None:
+    def _end_pipelines(self, error: Callable[[], SessionLost] = session_lost) -> None:
         pipelines, self.pipelines = self.pipelines, {}
         self.active = {}
         for slot, pipeline in pipelines.items():
-            renewed = self._end_numbering(pipeline, error)
+            renewed = self._end_pipeline(pipeline, error)
             if len(renewed.waiting):
                 self.pipelines[slot] = self.active[slot] = renewed
 
@@ -478,16 +478,16 @@ class Registration(SlotCommands):
                 self._context.lost.append(self.lease)
         self._happened(Event.FORGOTTEN)
         self.number = 0
-        self._drop_numbers()
+        self._end_pipelines()
 
     # --- Slots that move ----------------------------------------------------------------------------
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
         self.hold_back(slot)
         pipeline = self.pipelines.pop(slot, None) or Pipeline(slot)
-        if self.state is _READY and pipeline.has_numbers and not pipeline.probed_revision:
+        if self.state is _READY and pipeline.has_sequences and not pipeline.probed_revision:
             return pipeline, self.lease
-        return self._end_numbering(pipeline), None
+        return self._end_pipeline(pipeline), None
 
     def take_in(self, pipeline: Pipeline) -> None:
         """Goes on with the commands of a slot whose row the group has given to this registration."""

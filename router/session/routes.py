@@ -33,6 +33,12 @@ def weight(call: Call) -> int:
     return call.size << min(max(call.sends - 1, 0), _DOUBLINGS_MAX)
 
 
+def replica_nodes(shard_map: ShardMap | None, group: GroupId) -> list[NodeId]:
+    """The nodes with a replica of the group; none if the map does not have it."""
+    info = None if shard_map is None else shard_map.groups.get(group)
+    return [] if info is None else [node for _, node in info.replicas]
+
+
 class NodeLink:
     """One connection, from the decision to dial until its end."""
 
@@ -449,9 +455,7 @@ class Routes:
     def _any(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
         """Chooses any connection. If all nodes are to be avoided, the last reported leader comes first,
         because the report is newer than its failure. Then comes the node whose failure is the oldest."""
-        shard_map, leader = self.shard_map, self.leaders.get(group)
-        info = None if shard_map is None else shard_map.groups.get(group)
-        members = {node for _, node in info.replicas} if info is not None else set()
+        members, leader = replica_nodes(self.shard_map, group), self.leaders.get(group)
         best: list[NodeLink] = []
         best_rank = (True, True, True, 1 << 64)
         for node, link in self.nodes.items():
@@ -475,8 +479,7 @@ class Routes:
         leader = self.leaders.get(group)
         if leader is not None:
             return None if leader in self.nodes else leader
-        shard_map = self.shard_map
-        info = None if shard_map is None else shard_map.groups.get(group)
-        if info is None or any(node in self.nodes for _, node in info.replicas):
+        nodes = replica_nodes(self.shard_map, group)
+        if not nodes or any(node in self.nodes for node in nodes):
             return None
-        return info.replicas[self._random.randrange(0, len(info.replicas))][1]
+        return nodes[self._random.randrange(0, len(nodes))]

@@ -134,6 +134,11 @@ class Random(Protocol):
         """Returns a whole number with ``start <= n < stop``."""
 
 
+def doubled_ms(first_ms: int, doublings: int, max_ms: int) -> int:
+    """Exponential backoff without jitter. It draws no random number."""
+    return min(first_ms << min(doublings, 16), max_ms)
+
+
 class Backoff:
     """Exponential backoff up to a maximum. Each wait is random, between half of its value and all of it."""
 
@@ -148,7 +153,7 @@ class Backoff:
 
     def next_ms(self) -> int:
         """Counts one more failure and returns how long to wait."""
-        whole = min(self._first_ms << min(self.tries, 16), self._max_ms)
+        whole = doubled_ms(self._first_ms, self.tries, self._max_ms)
         self.tries += 1
         return self._random.randrange(whole // 2, whole + 1)
 

@@ -142,7 +142,7 @@ class SlotCommands:
         on. Without one, the pipeline has only calls that are to be numbered anew."""
         raise NotImplementedError
 
-    def _end_numbering(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+    def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
         """Fails the callers of unanswered commands with an unknown outcome. Returns a new pipeline with the
         others."""
         for call in (*pipeline.plain.values(), *pipeline.deferred.values()):

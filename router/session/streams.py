@@ -156,6 +156,7 @@ class SessionWatch:
         "is_live",
         "is_over",
         "key",
+        "lookups_failed",
         "primitive",
         "progress",
         "progress_ms",
@@ -163,7 +164,6 @@ class SessionWatch:
         "reported",
         "resolving",
         "retry_ms",
-        "retry_wait_ms",
         "streams",
         "token",
         "window_bytes",
@@ -198,7 +198,7 @@ class SessionWatch:
         self.resolving = False
         self.retry_ms: int | None = None
         """When to look the name up again."""
-        self.retry_wait_ms = 0
+        self.lookups_failed = 0
         self.has_news = False
         """Whether the next poll tells the driver about this watch."""
         self.reported: tuple[int, ...] | None = None

@@ -29,7 +29,8 @@ from quorate.router.session.calls import Call, CallKind, error_of
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.held_answers import HeldAnswers
-from quorate.router.session.routes import NodeLink
+from quorate.router.session.routes import NodeLink, replica_nodes
+from quorate.router.session.settings import doubled_ms
 from quorate.router.session.streams import SessionWatch, StreamsByGroup, WatchStream
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_partition
@@ -144,7 +145,7 @@ class Watches:
             if group is not None:
                 self.held_answers.release(now_ms, group.group)
 
-    def _fail(self, now_ms: int, watch: SessionWatch, error: QuorateError) -> None:
+    def fail(self, now_ms: int, watch: SessionWatch, error: QuorateError) -> None:
         """Ends the watch with an error. Its user can still take buffered events."""
         if not watch.is_ended:
             watch.error = error
@@ -154,11 +155,7 @@ class Watches:
     def fail_all(self, now_ms: int, error: QuorateError) -> None:
         """Ends all watches with an error."""
         for watch in list(self._watches):
-            self._fail(now_ms, watch, error)
-
-    def fail(self, now_ms: int, stream: WatchStream, error: QuorateError) -> None:
-        """Ends the watch of a stream with an error."""
-        self._fail(now_ms, stream.watch, error)
+            self.fail(now_ms, watch, error)
 
     def wake(self, watch: SessionWatch) -> None:
         """The next poll tells the driver about the watch."""
@@ -186,7 +183,7 @@ class Watches:
         watch.resolving = True
         watch.retry_ms = None
         try:
-            call = self._dispatcher.make(CallKind.RESOLVE, watch.ref, 0, [], b"", None, None)
+            call = self._dispatcher.make(CallKind.RESOLVE, watch.ref, 0, [])
         except Overloaded:
             self._resolve_later(now_ms, watch)
             return
@@ -195,8 +192,8 @@ class Watches:
 
     def _resolve_later(self, now_ms: int, watch: SessionWatch) -> None:
         watch.resolving = False
-        watch.retry_wait_ms = min(max(2 * watch.retry_wait_ms, ASK_FIRST_MS), ASK_MAX_MS)
-        watch.retry_ms = now_ms + watch.retry_wait_ms
+        watch.retry_ms = now_ms + doubled_ms(ASK_FIRST_MS, watch.lookups_failed, ASK_MAX_MS)
+        watch.lookups_failed += 1
         self._connections.wake_by(watch.retry_ms)
 
     def resolved(self, now_ms: int, call: Call) -> None:
@@ -208,18 +205,18 @@ class Watches:
         primitive, shard_map = watch.ref.primitive, self._dispatcher.context.shard_map
         if call.error is not None:
             error = call.error
-            self._fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(str(error)))
+            self.fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(str(error)))
         elif call.answer is None or primitive is None or shard_map is None:
             self._not_found(now_ms, watch)
         elif watch.primitive is None:
             self._begin(now_ms, watch, shard_map)
         elif watch.primitive != primitive:
-            self._fail(now_ms, watch, _deleted())
+            self.fail(now_ms, watch, _deleted())
 
     def _not_found(self, now_ms: int, watch: SessionWatch) -> None:
         """Handles a name that does not exist."""
         if watch.primitive is not None or watch.after is not None:
-            self._fail(now_ms, watch, _deleted())
+            self.fail(now_ms, watch, _deleted())
             return
         if not watch.is_live:  # From now on it misses nothing, not even the creation.
             watch.is_live = True
@@ -235,7 +232,7 @@ class Watches:
             try:
                 watch.after.check(shard_map.cluster_id, primitive, count)
             except BadPosition as error:
-                self._fail(now_ms, watch, error)
+                self.fail(now_ms, watch, error)
                 return
         partitions: Iterable[int] = range(count)
         if watch.is_keyed and spread:
@@ -269,15 +266,14 @@ class Watches:
         if link is not None:
             self.ask(now_ms, stream, link)
         elif (denial := self._shut_out(session.group)) is not None:
-            self.fail(now_ms, stream, denial)
+            self.fail(now_ms, stream.watch, denial)
 
     def _shut_out(self, group: GroupId) -> PermissionDenied | None:
         """Why a client inside a node cannot watch a group: no node with a replica admits it."""
         routes = self._connections.routes
-        info = None if routes.shard_map is None else routes.shard_map.groups.get(group)
-        if info is None or not self._connections.settings.is_in_node:
+        if not self._connections.settings.is_in_node:
             return None
-        denial = routes.denial_by_all([node for _, node in info.replicas])
+        denial = routes.denial_by_all(replica_nodes(routes.shard_map, group))
         return None if not denial else PermissionDenied(
             f"no node with a replica of group {group} admits this client, so it cannot watch; with access "
             f"control, a client inside a node needs TLS to reach other nodes. They say: {denial}"
@@ -285,14 +281,11 @@ class Watches:
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Chooses the leader's node, or else one with a replica; None if none is connected yet."""
-        routes, shard_map = self._connections.routes, self._dispatcher.context.shard_map
-        info = None if shard_map is None else shard_map.groups.get(group)
+        routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
-        if info is None:
-            return None
         leader, best, best_rank = routes.leaders.get(group), None, 4
         missing = []
-        for _, node in info.replicas:
+        for node in replica_nodes(self._dispatcher.context.shard_map, group):
             link = routes.nodes.get(node)
             if link is None:
                 missing.append(node)
@@ -327,12 +320,13 @@ class Watches:
         stream.credit_due = 0
         last = stream.buffered_event
         after, number = (FROM_NOW, WHOLE) if last is None else (revision_of(last), last & WHOLE)
-        context = self._dispatcher.context
-        self._connections.send(link, encode_watch(WatchRequest(
-            stream.id, session.group, stream.slot, context.epoch(stream.slot), *watch.primitive,
-            stream.partition, watch.ref.type, after, watch.flags, watch.key, stream.credit,
-            number,
-        )))
+        request = WatchRequest(
+            stream.id, session.group, stream.slot, epoch=self._dispatcher.context.epoch(stream.slot),
+            primitive_slot=watch.primitive.slot, primitive_revision=watch.primitive.revision,
+            partition=stream.partition, type=watch.ref.type, flags=watch.flags, filter=watch.key,
+            credit=stream.credit, after=after, number=number,
+        )
+        self._connections.send(link, encode_watch(request))
         self._connections.wake_by(now_ms + ANSWER_MS)
 
     def _unwatch(self, stream: WatchStream) -> None:
@@ -364,7 +358,7 @@ class Watches:
     def _retry_later(self, now_ms: int, stream: WatchStream) -> None:
         """Delays the next request for the stream, longer each time."""
         stream.tries += 1
-        stream.retry_ms = now_ms + min(RETRY_FIRST_MS << min(stream.tries, 10), RETRY_MAX_MS)
+        stream.retry_ms = now_ms + doubled_ms(RETRY_FIRST_MS, stream.tries, RETRY_MAX_MS)
         self._connections.wake_by(stream.retry_ms)
 
     # --- Received frames ----------------------------------------------------------------------------
@@ -395,7 +389,7 @@ class Watches:
                 continue
             watch = stream.watch
             if event.kind == EventKind.DELETED:
-                self._fail(now_ms, watch, _deleted())
+                self.fail(now_ms, watch, _deleted())
             elif not stream.accept(event, size):
                 self._credit_due[stream] = None
             else:
@@ -453,10 +447,10 @@ class Watches:
                 self._avoid(now_ms, group, link.node_id)
                 self._connections.ask_map(now_ms, link)  # All replicas that this client knows may have moved.
         elif code == Code.COMPACTED:
-            self._fail(now_ms, watch, Compacted(text or "the position is no longer in the history"))
+            self.fail(now_ms, watch, Compacted(text or "the position is no longer in the history"))
         else:
             error = error_of(Answer(code, Revision(0), text.encode()))
-            self._fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(text))
+            self.fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(text))
 
     def _avoid(self, now_ms: int, group: GroupId, node: NodeId) -> None:
         if len(self._avoided) > 1000:
