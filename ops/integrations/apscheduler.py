@@ -229,8 +229,8 @@ class JobStore(BaseJobStore):
     def _replace(self, job: Any, entry: Entry) -> bool:
         """Stores a job in the place of an entry. The caller may have read the job, or worked out its next
         run, just before another scheduler claimed that run."""
-        stored: dict[str, Any] = entry.value if isinstance(entry.value, dict) else {}
-        last, record = stored.get("last"), self._record(job)
+        stored, record = _fields(entry), self._record(job)
+        last = stored.get("last")
         if last is not None and record["next"] is not None and record["next"] <= last:
             self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
             following = job.trigger.get_next_fire_time(last, max(last, datetime.now(UTC)))
@@ -259,9 +259,9 @@ class JobStore(BaseJobStore):
 
     def _leave(self, job_id: str, record: Any, error: Exception) -> None:
         """Leaves a job alone for a while, or until it changes. Logs each error once."""
-        former = self._unloadable.get(job_id)
+        previous = self._unloadable.get(job_id)
         self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD)
-        if former is None or former.error != repr(error):
+        if previous is None or previous.error != repr(error):
             self._logger.warning("Cannot load job %r, and leaves it to other schedulers: %r", job_id, error)
 
     # --- Calls of the scheduler's loop ----------------------------------------------------------------
@@ -364,7 +364,7 @@ class JobStore(BaseJobStore):
             persist(client, restore, jobs.entry, job_id)
 
         def restore(entry: Any) -> None:
-            stored = entry.value if entry is not None and isinstance(entry.value, dict) else {}
+            stored = _fields(entry)
             if stored == claim.after:
                 persist(client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision)
                 return
@@ -385,8 +385,8 @@ class JobStore(BaseJobStore):
         if client is not self._mirror.client:  # The jobs have gone with their cluster.
             self._mirror.close()
             self._mirror = Mirror(client, jobs, self._wake)
-            for known in (self._due_at, self._claims, self._repeated, self._unloadable):
-                known.clear()
+            for table in (self._due_at, self._claims, self._repeated, self._unloadable):
+                table.clear()
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
             self._repeated.pop(job_id, None)
             self._schedule(job_id)
@@ -406,8 +406,7 @@ class JobStore(BaseJobStore):
 
     def _schedule(self, job_id: str) -> None:
         """Sets when to claim a job, by its entry in the mirror."""
-        stored = self._mirror.entries.get(job_id)
-        record: dict[str, Any] = stored.value if stored and isinstance(stored.value, dict) else {}
+        record = _fields(self._mirror.entries.get(job_id))
         if isinstance(at := record.get("next"), datetime) and isinstance(job_id, str):
             if (failure := self._unloadable.get(job_id)) is not None and failure.record == record:
                 at = max(at, failure.retry_at)
@@ -463,7 +462,7 @@ class JobStore(BaseJobStore):
             claim.ask_at = _utc(now) + RETRY
             return
         if isinstance(answer, Entry) and answer.revision != claim.before.revision:
-            stored: dict[str, Any] = answer.value if isinstance(answer.value, dict) else {}
+            stored = _fields(answer)
             answer = stored.get("claim") == claim.after["claim"]
             if not answer and stored.get("last") != claim.after["last"]:
                 self._report_lost(claim, "the answer to its claim was lost, and the job has changed since")
@@ -487,6 +486,11 @@ class JobStore(BaseJobStore):
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} (map={self._jobs.name!r})>"
+
+
+def _fields(entry: Entry | Event | None) -> dict[str, Any]:
+    """Empty for a missing entry, and for a foreign value that another program has put into the map."""
+    return entry.value if entry is not None and isinstance(entry.value, dict) else {}
 
 
 def _is_finished(record: object) -> bool:

@@ -199,7 +199,7 @@ def _set(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, ti
 def _set_many(large: LargeMap, items: dict[Any, Any], ttl: float | None, *, timeout: float) -> list[Any]:
     small = {key: value for key, value in items.items() if not is_large(value)}
     large.map.put_many(small, ttl=ttl, timeout=timeout)
-    large.discard_former(small, timeout=timeout)
+    large.discard_replaced(small, timeout=timeout)
     others = (key for key in items if key not in small)
     return [key for key in others if not _set(large, key, items[key], ttl, timeout=timeout)]
 
@@ -210,12 +210,12 @@ def _increment(large: LargeMap, key: Any, delta: int, *, timeout: float) -> int:
 
 def _delete_many(large: LargeMap, keys: Collection[Any], *, timeout: float) -> None:
     call_each(large.client, REMOVALS, large.map.remove, zip(keys), timeout=timeout)
-    large.discard_former(keys, timeout=timeout)
+    large.discard_replaced(keys, timeout=timeout)
 
 
 def _clear(large: LargeMap, *, timeout: float) -> None:
     large.map.clear(timeout=timeout)
-    large.discard_former(None, timeout=timeout)
+    large.discard_replaced(None, timeout=timeout)
 
 
 def _report_dropped(key: Any, error: TooLarge) -> None:

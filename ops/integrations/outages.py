@@ -136,14 +136,19 @@ def persist(
             then(None)
         elif isinstance(error, TRANSIENT):
             logger.warning("%s() failed and is repeated: %s", method.__name__, error)
-            pause = threading.Timer(RETRY_SECONDS, start)
-            pause.daemon = True
-            pause.start()
+            call_later(RETRY_SECONDS, start)
         else:
             logger.error("%s() failed: %s", method.__name__, error)
             then(None)
 
     start()
+
+
+def call_later(seconds: float, function: Callable[[], object]) -> None:
+    """Calls ``function`` in a thread that does not keep the process alive."""
+    timer = threading.Timer(seconds, function)
+    timer.daemon = True
+    timer.start()
 
 
 def is_in_task() -> bool:

@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, TypeGuard
 from uuid import uuid4
 
 from quorate.ops.integrations import chores
@@ -51,7 +51,7 @@ Owner = dict[str, Any]
 """``map`` and ``key``; or ``queue`` and, once it is known, ``task``, whose value has the field ``parts``."""
 
 
-def is_reference(value: object) -> bool:
+def is_reference(value: object) -> TypeGuard[bytes]:
     """Whether a stored value stands for one in parts."""
     return type(value) is bytes and value.startswith(_MARK)
 
@@ -150,12 +150,12 @@ class Parts:
 
     def renew(self, reference: object, ttl: float | None, *, timeout: float | None) -> None:
         """Sets the time to live, if it is a reference."""
-        if isinstance(reference, bytes) and is_reference(reference):
+        if is_reference(reference):
             self._set_ttl([f"used/{_id(reference)}", *_keys(reference)], ttl, timeout)
 
     def discard(self, reference: object, *, timeout: float | None) -> None:
         """Removes the parts, if it is a reference. A new note stays for its writer."""
-        if isinstance(reference, bytes) and is_reference(reference):
+        if is_reference(reference):
             call_each(self._client, WINDOW, self._map.remove, zip(_keys(reference)), timeout=timeout)
             self._map.remove(f"used/{_id(reference)}", timeout=timeout)
 
@@ -171,8 +171,9 @@ class Parts:
             entry = self._client.map(owner["map"]).entry(owner["key"], timeout=timeout)
             return entry is not None and entry.value == reference
         queue = self._client.work_queue(owner["queue"])
-        known = owner.get("task")
-        for task in queue.tasks(timeout=timeout) if known is None else [queue.get(known, timeout=timeout)]:
+        task_id = owner.get("task")
+        tasks = queue.tasks(timeout=timeout) if task_id is None else [queue.get(task_id, timeout=timeout)]
+        for task in tasks:
             if task is not None and isinstance(task.value, dict) and task.value.get("parts") == reference:
                 owner["task"] = task.id
                 return True
@@ -247,20 +248,20 @@ class LargeMap:
     def put(self, key: Any, value: Any, *, ttl: float | None, timeout: float | None) -> None:
         """Sets an entry."""
         with self.stored(key, value, ttl, timeout=timeout) as stored:
-            former = self.map.get_and_put(key, stored, ttl=ttl, timeout=timeout)
-        self.parts.discard(former and former.value, timeout=timeout)
+            previous = self.map.get_and_put(key, stored, ttl=ttl, timeout=timeout)
+        self.parts.discard(previous and previous.value, timeout=timeout)
 
     def remove(self, key: Any, *, timeout: float | None) -> bool:
         """Removes an entry. Returns whether there was one."""
-        former = self.map.pop(key, timeout=timeout)
-        self.parts.discard(former, timeout=timeout)
-        return former is not None
+        previous = self.map.pop(key, timeout=timeout)
+        self.parts.discard(previous, timeout=timeout)
+        return previous is not None
 
     def set_ttl(self, key: Any, ttl: float | None, *, timeout: float | None) -> bool:
         """Sets the time to live. Returns whether there is an entry."""
         self.parts.renew(self.map.get(key, timeout=timeout), ttl, timeout=timeout)
         return self.map.set_ttl(key, ttl, timeout=timeout)
 
-    def discard_former(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
+    def discard_replaced(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
         """Removes the parts of former values, after these keys were changed in the map itself; None: all."""
         self.parts.discard_unused(lambda owner: keys is None or owner["key"] in keys, timeout=timeout)

@@ -78,12 +78,13 @@ def run_holding(
     ``lost_by``, the command gets TERM, and KILL after ``grace`` seconds. Raises Failure if it was lost or not
     obtained.
     """
+    held = f"the {what} {name}"
 
     def work(front: Front) -> int:
-        run = _Run(f"the {what} {name}", name, command, grace, front, job or Job())
+        run = _Run(held, name, command, grace_s=grace, front=front, job=job or Job())
         return trio.run(run.through, hold, common, session_timeout, lost_by)
 
-    return run_behind_front(work, held=f"the {what} {name}", grace_s=grace)
+    return run_behind_front(work, held=held, grace_s=grace)
 
 
 class _Run:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import one_line
+from quorate.primitives.backoff import Pauses
 
 _SET_PARENT_DEATH_SIGNAL: Final = 1
 _SET_CHILD_SUBREAPER: Final = 36
@@ -127,7 +128,7 @@ def stopping(
     Yields the time to pause before the next check, until no process is left. Calls ``report`` once about
     processes that cannot be stopped, with the reason.
     """
-    pause = _PAUSE_S
+    pauses = Pauses(_PAUSE_S, _PAUSE_MAX_S)
     kill_at = time.monotonic() + grace_s
     has_reported = False
     # TERM is sent only once, so that processes started by a cleanup handler can finish.
@@ -140,8 +141,7 @@ def stopping(
         if refused and not has_reported:
             has_reported = True
             report(", ".join(f"process {abs(pid)}: {reason}" for pid, reason in sorted(refused.items())))
-        yield pause
-        pause = min(2 * pause, _PAUSE_MAX_S)
+        yield pauses.next_s()
 
 
 def _send(targets: set[int], *numbers: signal.Signals) -> dict[int, str]:

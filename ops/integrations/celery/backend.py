@@ -6,8 +6,9 @@ import math
 import operator
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, fields
 from functools import partial
 from typing import Any, Final
 
@@ -19,15 +20,20 @@ from celery.result import ResultSet
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str
 
-from quorate.ops.integrations.celery.results.chords import DONE_SECONDS, Chords, Shape, ids_in, shape_of
-from quorate.ops.integrations.celery.results.options import read_options
-from quorate.ops.integrations.celery.results.recovery import guard_chord_task
+from quorate.ops.integrations.celery.results.chords import (
+    DONE_SECONDS,
+    Chords,
+    Shape,
+    guard_chord_task,
+    ids_in,
+    shape_of,
+)
 from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
 from quorate.ops.integrations.clients import Shared, until_replaced
 from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.parts import LargeMap
-from quorate.ops.integrations.settings import time_to_live
+from quorate.ops.integrations.settings import check_options, time_to_live
 from quorate.primitives.errors import TooLarge
 from quorate.router.blocking.handles_generated import Client
 
@@ -40,8 +46,47 @@ LOOK_SECONDS: Final = 5.0
 """The same for ``get(timeout=0)``, which asks whether the task has finished."""
 SMALL_PAYLOAD: Final = 16_384
 """A state up to this length is replaced in one round trip, by a command that carries the old and the new."""
+WATCHES_MAX: Final = 4096
+"""A node serves this many watches for one connection."""
 
 signals.task_received.connect(guard_chord_task)
+
+
+@dataclass(frozen=True)
+class Options:
+    """The backend's own ``result_backend_transport_options``. Raises ValueError for an invalid value."""
+
+    map: str = "celery/results"
+    """The name of the map that holds results, groups and chords."""
+    global_keyprefix: str | None = None
+    """A prefix for all keys, as in Celery's other backends."""
+    call_timeout: float | None = 30.0
+    """Seconds that a call such as ``result.state`` or ``forget()`` waits for the cluster. None: no limit.
+    Unless it is given, calls outside tasks also fail once the cluster is down; see ``outages``."""
+    store_timeout: float | None = None
+    """Seconds that a worker waits for the cluster to store a state or to count a task of a chord. By default
+    there is no limit, because a worker that gives up loses the result."""
+    watches: int = 256
+    """How many unfinished tasks of a group one waiting call watches at a time."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.map, str) or not self.map:
+            raise ValueError(f"the option 'map' is {self.map!r}: give a name, such as {Options.map!r}")
+        if not isinstance(self.global_keyprefix, str | None):
+            raise ValueError(f"the option 'global_keyprefix' is {self.global_keyprefix!r}: give a str")  # noqa: TRY004
+        for name in ("call_timeout", "store_timeout"):
+            seconds = getattr(self, name)
+            if seconds is not None and not (type(seconds) in (int, float) and 0 < seconds < float("inf")):
+                raise ValueError(f"the option {name!r} is {seconds!r}: give seconds above 0, or None")
+        if type(self.watches) is not int or not 1 <= self.watches <= WATCHES_MAX:
+            raise ValueError(f"the option 'watches' is {self.watches!r}: give an int from 1 to {WATCHES_MAX}")
+
+
+def read_options(settings: Mapping[str, Any]) -> Options:
+    """Returns the backend's own options. Raises ValueError for an unknown name or an invalid value."""
+    own = [field.name for field in fields(Options)]
+    check_options("result_backend_transport_options", settings, own)
+    return Options(**{name: settings[name] for name in own if name in settings})
 
 
 class _Thread(threading.local):
@@ -188,23 +233,23 @@ class Backend(BaseKeyValueStoreBackend):
     def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
         """Keeps a task's first success, which a second run after a lost worker must not replace."""
         last, is_small = self._thread, len(payload) <= SMALL_PAYLOAD
-        former = last.payload if last.key == key and is_small else None
+        previous = last.payload if last.key == key and is_small else None
 
         def put(large: LargeMap, timeout: float | None) -> bool:
             with large.stored(key, payload, ttl, timeout=timeout) as value:
-                return self._put(large, key, former, value, ttl)
+                return self._put(large, key, previous, value, ttl)
 
         is_stored = self._large.call(partial(self._insist, put))
         last.key, last.state = key, state
         last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
 
     def _put(
-        self, large: LargeMap, key: str, former: str | bytes | None, value: str | bytes, ttl: float | None
+        self, large: LargeMap, key: str, previous: str | bytes | None, value: str | bytes, ttl: float | None
     ) -> bool:
-        """Returns False if the key has a success. ``former`` is what the key probably has."""
+        """Returns False if the key has a success. ``previous`` is what the key probably has."""
         call, entries = self._insist, large.map
-        if former is not None:
-            is_stored = call(entries.compare_and_set, key, former, value, ttl=ttl)
+        if previous is not None:
+            is_stored = call(entries.compare_and_set, key, previous, value, ttl=ttl)
         else:
             is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
         while not is_stored:

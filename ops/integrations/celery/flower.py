@@ -9,9 +9,8 @@ from functools import cache
 from typing import Any, Final
 
 from quorate.ops.integrations.celery.broker.options import read_options
-from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
 from quorate.ops.integrations.clients import Shared, is_cluster_url
-from quorate.ops.integrations.outages import outage_of
 from quorate.router.blocking.handles_generated import Client
 
 MODULE: Final = "flower.utils.broker"
@@ -30,7 +29,7 @@ class Broker:
 
     def _count(self, client: Client, names: list[str]) -> list[dict[str, Any]]:
         topology, timeout = Topology(client, self._options), self._options.call_timeout
-        with outage_of(client, f"{self._options.prefix}topology").heeded(None):
+        with broker_outage(client, self._options).heeded(None):
             found = {name: topology.work_queue(name).stats(timeout=timeout) for name in names}
         return [
             {

@@ -9,10 +9,9 @@ from typing import Any
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, time_of
 from quorate.ops.integrations.celery.broker.options import Options, read_options, read_url
 from quorate.ops.integrations.celery.broker.publishing import withheld
-from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
 from quorate.ops.integrations.celery.transport import Transport
 from quorate.ops.integrations.clients import Shared
-from quorate.ops.integrations.outages import outage_of
 from quorate.primitives.handles import steps
 from quorate.primitives.wire.together import split_name
 from quorate.router.blocking.handles_generated import Client
@@ -46,7 +45,7 @@ def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
 
 def _waiting(client: Client, options: Options, app: Any, queue: str | None) -> list[WaitingTask]:
     topology = Topology(client, options)
-    with outage_of(client, f"{options.prefix}topology").heeded(app.conf.broker_connection_timeout):
+    with broker_outage(client, options).heeded(app.conf.broker_connection_timeout):
         found = []
         for name in topology.queues() if queue is None else [queue]:
             for task in topology.work_queue(name).tasks(timeout=options.call_timeout):

@@ -179,7 +179,10 @@ class Timetable:
         if isinstance(args, str | bytes):
             raise ValueError(f"args is {args!r}; give a list, such as [{args!r}]")  # noqa: TRY004
         seconds = every.total_seconds() if isinstance(every, timedelta) else every
-        entry = Periodic(task, seconds, cron, timezone, list(args), dict(kwargs or {}), dict(options or {}))
+        entry = Periodic(
+            task, every=seconds, cron=cron, timezone=timezone, args=list(args), kwargs=dict(kwargs or {}),
+            options=dict(options or {}),
+        )
         entry.schedule(self._app)
         self._shared.call(lambda stored: stored.entries.put(name, asdict(entry), timeout=self._timeout))
 

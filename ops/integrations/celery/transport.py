@@ -31,11 +31,11 @@ from kombu.transport import base
 
 from quorate.ops.integrations.celery.broker.calls import BrokerGone, BrokerUnavailable, note_event_loop
 from quorate.ops.integrations.celery.broker.channel import Channel
-from quorate.ops.integrations.celery.broker.connection import Connection
+from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
-from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES
+from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES, broker_outage
 from quorate.ops.integrations.clients import Shared, is_replaced
-from quorate.ops.integrations.outages import TRANSIENT, is_in_task, outage_of
+from quorate.ops.integrations.outages import TRANSIENT, is_in_task
 from quorate.router.blocking.handles_generated import Client
 
 DRIVER: Final = "quorate"
@@ -93,31 +93,31 @@ class Transport(base.Transport):
         """Returns the URL for banners and logs. It cannot contain a secret."""
         return self._url
 
-    def establish_connection(self) -> Connection:
+    def establish_connection(self) -> ConnectionState:
         """Returns a connection once a node has answered. In a task it does not ask: the calls wait there."""
         try:
             return self._cluster.call(self._connect)
         except TRANSIENT as error:
             raise BrokerUnavailable(str(error)) from error
 
-    def _connect(self, cluster: Client) -> Connection:
-        seconds, outage = self.client.connect_timeout, outage_of(cluster, f"{self._options.prefix}topology")
+    def _connect(self, cluster: Client) -> ConnectionState:
+        seconds, outage = self.client.connect_timeout, broker_outage(cluster, self._options)
         if not is_in_task():
             with outage.heeded(seconds):
                 cluster.reach(timeout=seconds or self._options.call_timeout)
-        return Connection(self.client, cluster, self._options, outage)
+        return ConnectionState(self.client, cluster, self._options, outage)
 
-    def verify_connection(self, connection: Connection) -> bool:
+    def verify_connection(self, connection: ConnectionState) -> bool:
         """Returns False after a connection error, in a forked process and for a replaced client: kombu then
         opens another. That would have no consumers, so a connection with consumers first raises its error."""
         is_outdated = not connection.inbox.sources and is_replaced(connection.cluster)
         return not (connection.is_closed or connection.is_forked or is_outdated)
 
-    def close_connection(self, connection: Connection) -> None:
+    def close_connection(self, connection: ConnectionState) -> None:
         """Requeues the unacknowledged messages. The process's client stays open."""
         connection.close()
 
-    def create_channel(self, connection: Connection) -> Any:
+    def create_channel(self, connection: ConnectionState) -> Any:
         """Opens a channel, without a call to the cluster."""
         return Channel(connection)
 
@@ -125,18 +125,18 @@ class Transport(base.Transport):
         """Closes a channel."""
         channel.close()
 
-    def drain_events(self, connection: Connection, timeout: float | None = None, **_: Any) -> None:
+    def drain_events(self, connection: ConnectionState, timeout: float | None = None, **_: Any) -> None:
         """Waits for messages and runs their callbacks. Raises TimeoutError after ``timeout`` seconds."""
         connection.drain_events(timeout)
 
-    def register_with_event_loop(self, connection: Connection, loop: Any) -> None:
+    def register_with_event_loop(self, connection: ConnectionState, loop: Any) -> None:
         """Has the worker's event loop run the callbacks."""
         if _is_worker():
             connection.is_of_worker = True
             note_event_loop()
         connection.inbox.attach(loop)
 
-    def unregister_from_event_loop(self, connection: Connection, loop: Any) -> None:
+    def unregister_from_event_loop(self, connection: ConnectionState, loop: Any) -> None:
         """Ends :meth:`register_with_event_loop`."""
         with connection.inbox.changed:
             connection.inbox.detach()

@@ -14,7 +14,7 @@ from amqp.protocol import queue_declare_ok_t
 from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
-from quorate.ops.integrations.celery.broker.connection import Connection
+from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.deliveries import ACKNOWLEDGE, Consumer, Deliveries, Delivery
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueue
 from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
@@ -47,7 +47,7 @@ def _seconds(arguments: Mapping[str, Any], name: str) -> float | None:
 
 
 def _calling(method: Callable[..., T]) -> Callable[..., T]:
-    """For the methods that call the cluster; see ``Connection.calling``."""
+    """For the methods that call the cluster; see ``ConnectionState.calling``."""
 
     @wraps(method)
     def call(channel: Channel, /, *arguments: Any, **options: Any) -> T:
@@ -60,8 +60,8 @@ def _calling(method: Callable[..., T]) -> Callable[..., T]:
 class Channel(StdChannel):
     """A kombu channel. Any thread may acknowledge and reject its messages."""
 
-    def __init__(self, connection: Connection) -> None:
-        self.connection: Connection | None = connection
+    def __init__(self, connection: ConnectionState) -> None:
+        self.connection: ConnectionState | None = connection
         """None once the channel is closed, which is how kombu tells."""
         self.channel_id: Final = next(_ids)
         self.deliveries: Final = Deliveries(self, connection.inbox, connection.read_parts)
@@ -76,13 +76,13 @@ class Channel(StdChannel):
         return self.connection is not None
 
     @property
-    def _open(self) -> Connection:
+    def _open(self) -> ConnectionState:
         if self.connection is None:
             raise BrokerUnavailable("the channel is closed, and its unacknowledged messages were requeued")
         return self.connection
 
     @property
-    def _receiving(self) -> Connection:
+    def _receiving(self) -> ConnectionState:
         connection = self._open
         connection.require_own_process()
         return connection

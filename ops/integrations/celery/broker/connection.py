@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import os
-import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -27,7 +26,7 @@ from quorate.ops.integrations.celery.broker.publishing import Publisher
 from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
 from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands, keeper_of
 from quorate.ops.integrations.clients import is_replaced
-from quorate.ops.integrations.outages import Outage
+from quorate.ops.integrations.outages import Outage, call_later
 from quorate.ops.integrations.parts import parts_of
 from quorate.primitives.handles.handle import LeaseState
 from quorate.router.blocking.handles_generated import Client
@@ -35,7 +34,7 @@ from quorate.router.blocking.handles_generated import Client
 CHECK_SECONDS: Final = 0.25
 """How often a connection looks for lost messages and for an outage while its session is not connected."""
 
-_connections: Final[WeakSet[Connection]] = WeakSet()
+_connections: Final[WeakSet[ConnectionState]] = WeakSet()
 
 
 class OpenChannel(Protocol):
@@ -49,8 +48,8 @@ class OpenChannel(Protocol):
         """Closes it without waiting for the cluster."""
 
 
-class Connection:
-    """A connection has no socket and no thread of its own: it uses the process's client."""
+class ConnectionState:
+    """It has no socket and no thread of its own: it uses the process's client."""
 
     def __init__(self, client: Any, cluster: Client, options: Options, outage: Outage) -> None:
         self.client: Final = client
@@ -143,9 +142,7 @@ class Connection:
             self.inbox.fail(BrokerUnavailable(text))
         elif self._session_state != LeaseState.CONNECTED:
             self._check_cluster()
-            again = threading.Timer(CHECK_SECONDS, self._check_messages)
-            again.daemon = True
-            again.start()
+            call_later(CHECK_SECONDS, self._check_messages)
 
     def _check_cluster(self) -> None:
         """Tells a worker that the cluster is down. One with messages keeps them until its session is lost.

@@ -59,11 +59,11 @@ class Delayed:
 
     def _put(self, key: str, numbers: dict[str, Any], seconds: float, timeout: float) -> None:
         while not self._map.put_if_absent(key, numbers, ttl=time_to_live(seconds), timeout=timeout):
-            former: Any = self._map.entry(key, timeout=timeout)
-            if former is not None:
+            previous: Any = self._map.entry(key, timeout=timeout)
+            if previous is not None:
                 ttl = time_to_live(max(seconds, self._map.ttl(key, timeout=timeout) or 0))
-                queues: Any = dict.fromkeys([*former.value, *numbers])
-                if self._map.replace(key, queues, revision=former.revision, ttl=ttl, timeout=timeout):
+                queues: Any = dict.fromkeys([*previous.value, *numbers])
+                if self._map.replace(key, queues, revision=previous.revision, ttl=ttl, timeout=timeout):
                     return
 
     def remove(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, list[Any]]]:

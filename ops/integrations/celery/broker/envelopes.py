@@ -91,7 +91,8 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
             delay = min(delay, ttl)
             ttl += REVOKE_SECONDS - delay
     priority = min(max(_whole_number(properties, "priority"), 0), PRIORITY_MAX)
-    envelope = Envelope({"key": key, "head": head, "body": body}, headers, priority, due_in, delay, ttl)
+    value = {"key": key, "head": head, "body": body}
+    envelope = Envelope(value, headers, priority=priority, due_in=due_in, delay=delay, ttl=ttl)
     if envelope.size > BYTES_MAX:
         what = f"the task {headers['task']!r}" if "task" in headers else "the message"
         raise TooLarge(

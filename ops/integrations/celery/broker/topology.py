@@ -29,7 +29,7 @@ from amqp.exceptions import NotFound, PreconditionFailed
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
-from quorate.ops.integrations.outages import persist
+from quorate.ops.integrations.outages import Outage, outage_of, persist
 from quorate.primitives.wire.together import full_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
@@ -74,6 +74,11 @@ def is_reply_queue(queue: str) -> bool:
 def is_for_commands(exchange: str) -> bool:
     """Whether Celery's remote control sends its commands there."""
     return exchange.endswith(".pidbox") and not exchange.startswith("reply.")
+
+
+def broker_outage(client: Client, options: Options) -> Outage:
+    """The client's :class:`Outage`, which asks for the topology: every user of the broker may read that."""
+    return outage_of(client, f"{options.prefix}topology")
 
 
 def _path(*parts: str) -> str:

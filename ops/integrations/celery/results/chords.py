@@ -20,9 +20,12 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
+from celery.app.task import Context
 from celery.result import ResultSet
 
+from quorate.ops.integrations.celery.results.retries import logger
 from quorate.ops.integrations.parts import LargeMap, is_large
+from quorate.primitives.errors import QuorateError
 
 SENDING: Final = "sending"
 DONE: Final = "done"
@@ -109,7 +112,7 @@ class Chords:
             done = _entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
             self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
             if is_large(header):
-                self._store(self._large.discard_former, done)
+                self._store(self._large.discard_replaced, done)
         finally:
             self._store(grant.release)
 
@@ -130,3 +133,31 @@ def _pack(header: Shape) -> bytes:
 def _unpack(packed: bytes) -> Shape:
     header: Shape = json.loads(zlib.decompress(packed))
     return header
+
+
+def guard_chord_task(request: Any, **_: Any) -> None:
+    """Counts a task whose process dies after it has stored its result. Receives the signal ``task_received``.
+
+    Celery does not run such a task again in two cases: if the worker outlives its pool process, and with
+    ``worker_deduplicate_successful_tasks``. The chord would never end, so the main process counts the task.
+    """
+    if not request.chord or not hasattr(request.task.backend, "count_if_succeeded"):
+        return
+    if request.delivery_info.get("redelivered") and request.app.conf.worker_deduplicate_successful_tasks:
+        _count(request)
+    report = request.on_failure
+
+    def on_failure(exc_info: Any, send_failed_event: bool = True, return_ok: bool = False) -> Any:
+        if not return_ok:  # Otherwise the pool process lives, and has counted the task.
+            _count(request)
+        return report(exc_info, send_failed_event, return_ok)
+
+    request.on_failure = on_failure
+
+
+def _count(request: Any) -> None:
+    context = Context(id=request.id, group=request.group, chord=request.chord)
+    try:
+        request.task.backend.count_if_succeeded(context)
+    except (QuorateError, TimeoutError):  # They would end the worker's main loop.
+        logger.exception("cannot count task %s, so chord %s may not finish", request.id, request.group)

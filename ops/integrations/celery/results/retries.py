@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 from celery.exceptions import TimeoutError as WaitTimeout
 
 from quorate.ops.integrations.outages import ClusterDown
+from quorate.primitives.backoff import Pauses
 from quorate.primitives.errors import QuorateError, Retry, UpgradeNeeded
 
 T = TypeVar("T")
@@ -35,14 +36,14 @@ def retrying(seconds: float | None, method: Callable[..., T], /, *arguments: Any
     """Calls a method of the blocking client until it succeeds, for at most ``seconds``. The call must be
     idempotent: a failed attempt may have taken effect."""
     deadline = None if seconds is None else time.monotonic() + seconds
-    pause = FIRST_PAUSE_SECONDS
+    pauses = Pauses(FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
     while True:
         left = None if deadline is None else max(0.0, round(deadline - time.monotonic(), 3))
         try:
             return method(*arguments, **options, timeout=left)
         except QuorateError as error:
+            pause = pauses.next_s()
             if not is_transient(error) or (deadline is not None and time.monotonic() + pause >= deadline):
                 raise
             logger.warning("the result backend repeats a call in %.2f s: %s", pause, error)
         time.sleep(pause)
-        pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
