@@ -13,12 +13,12 @@ from quorate.primitives.wire.succession import FAMILY_BYTES
 
 _ERA_MS: Final = 1_704_067_200_000
 """The beginning of 2024."""
-_CHANCE_BITS: Final = 16
+_RANDOM_BITS: Final = 16
 """They tell successors apart that were made in the same millisecond."""
 
 
-def successor_id(former: bytes, time_ms: int) -> bytes:
+def successor_id(predecessor: bytes, time_ms: int) -> bytes:
     """Returns an id for the successor of a cluster. Of two successors, the later one has the higher id."""
-    step = max(time_ms - _ERA_MS, 0) << _CHANCE_BITS | 1 + secrets.randbelow((1 << _CHANCE_BITS) - 1)
-    count = int.from_bytes(former[FAMILY_BYTES:], "big") + step
-    return former[:FAMILY_BYTES] + (count % (1 << 64)).to_bytes(8, "big")
+    step = max(time_ms - _ERA_MS, 0) << _RANDOM_BITS | 1 + secrets.randbelow((1 << _RANDOM_BITS) - 1)
+    count = int.from_bytes(predecessor[FAMILY_BYTES:], "big") + step
+    return predecessor[:FAMILY_BYTES] + (count % (1 << 64)).to_bytes(8, "big")

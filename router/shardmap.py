@@ -93,8 +93,8 @@ class ShardMap:
     def with_leaders(self, leaders: Mapping[GroupId, NodeId]) -> ShardMap:
         """A copy with other leaders."""
         return ShardMap(
-            self.version, self.cluster_id, self.salt, self.nodes, self.groups, self.owners, self.epochs,
-            leaders,
+            self.version, self.cluster_id, self.salt, self.nodes, self.groups, owners=self.owners,
+            epochs=self.epochs, leaders=leaders,
         )
 
     def encode(self) -> bytes:
@@ -180,7 +180,7 @@ def _read(cls: type[ShardMap], plain: bytes) -> ShardMap:
     at += 8 * leader_count
     owners, epochs = _numbers("I", plain[at : at + 4 * slots]), _numbers("I", plain[at + 4 * slots :])
     leaders = {GroupId(group): NodeId(node) for group, node in zip(pairs[0::2], pairs[1::2], strict=True)}
-    return cls(version, cluster_id, salt, nodes, groups, owners, epochs, leaders)
+    return cls(version, cluster_id, salt, nodes, groups, owners=owners, epochs=epochs, leaders=leaders)
 
 
 def _node(row: list[object]) -> NodeInfo:

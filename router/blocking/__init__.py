@@ -1,6 +1,6 @@
 """The client for threads: the async client on a thread of its own, which other threads hand their calls to.
 
-- ``connection.py``: that thread, and what happens to it at Ctrl-C, a fork and the program's exit
+- ``connection.py``: ``ClientThread``, and what happens to it at Ctrl-C, a fork and the program's exit
 - ``calls.py``, ``order.py``, ``copies.py``: one call, its place among the others, and its arguments
 - ``blocks.py``: ``async with`` blocks and iterations that tasks of that thread are in for other threads
 - ``remote.py``: what all blocking handles, locks and listings share

@@ -14,7 +14,7 @@ from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.calls import CLOSED
-from quorate.router.blocking.connection import Connection
+from quorate.router.blocking.connection import ClientThread
 from quorate.router.client.deliveries import DELIVERY, Delivery
 
 ITEMS_MAX: Final = 64
@@ -28,8 +28,8 @@ class _Failed(Exception):
 class Block:
     """An ``async with`` block that a task is in until another thread leaves it."""
 
-    def __init__(self, connection: Connection, manager: AbstractAsyncContextManager[Any]) -> None:
-        self._connection: Final = connection
+    def __init__(self, thread: ClientThread, manager: AbstractAsyncContextManager[Any]) -> None:
+        self._thread: Final = thread
         self._manager: Final = manager
         self._leaving = trio.Event()
         self._over = trio.Event()
@@ -45,7 +45,7 @@ class Block:
 
     async def enter(self) -> Self:
         """Enters the block. Raises what that raises."""
-        await self._connection.start_task(self._run)
+        await self._thread.start_task(self._run)
         return self
 
     async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
@@ -59,7 +59,7 @@ class Block:
                     await self._leaving.wait()
                 except trio.Cancelled:
                     if isinstance(self.value, Held) and self.value._is_taken_away:
-                        await self._await_thread()
+                        await self._await_caller()
                     raise
                 if self._raises is not None:
                     raise self._raises
@@ -74,17 +74,17 @@ class Block:
             self._tell()
 
     def _tell(self) -> None:
-        if self.is_lost and not self._connection.is_closed:
+        if self.is_lost and not self._thread.is_closed:
             callbacks, self._callbacks = self._callbacks, []
             for callback in callbacks:
                 _run_apart(callback)
 
-    async def _await_thread(self) -> None:
+    async def _await_caller(self) -> None:
         """Tells the other thread of the loss, and keeps the cancelled block from releasing anything until
         that thread leaves, or every promise of ``remaining()`` is over."""
         self._is_taken_away = True
         self._tell()
-        ended, limit_s = trio.Event(), self._connection.session_timeout
+        ended, limit_s = trio.Event(), self._thread.session_timeout
 
         async def wait(*, task_status: trio.TaskStatus[None]) -> None:  # Closing the client cancels it.
             task_status.started()
@@ -95,7 +95,7 @@ class Block:
                 ended.set()
 
         with trio.CancelScope(shield=True), suppress(ClientClosed):
-            await self._connection.start_task(wait)
+            await self._thread.start_task(wait)
             await ended.wait()
 
     def when_lost(self, callback: Callable[[], object]) -> None:
@@ -138,8 +138,8 @@ class Feed:
     """Takes items from an asynchronous iterator for other threads: a few in advance, or each while a thread
     waits for it, if no other client could get it meanwhile."""
 
-    def __init__(self, connection: Connection, source: Any) -> None:
-        self._connection: Final = connection
+    def __init__(self, thread: ClientThread, source: Any) -> None:
+        self._thread: Final = thread
         self._source: Final = source
         self._is_ahead: Final[bool] = getattr(source, "MAY_WAIT", True)
         """Whether items may wait for a thread."""
@@ -167,14 +167,14 @@ class Feed:
 
     async def start(self) -> Self:
         """Begins to take items. Raises what entering the source raises."""
-        await self._connection.start_task(self._run)
+        await self._thread.start_task(self._run)
         return self
 
     async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
         DELIVERY.set(None)
         if GIVE_UP.get() is not None:
             GIVE_UP.set(self._idle)
-        self._connection.feeds.add(self)
+        self._thread.feeds.add(self)
         has_started = False
         try:
             with self._scope:
@@ -197,7 +197,7 @@ class Feed:
         finally:
             if self.end is None:
                 self.end = ClientClosed(CLOSED)
-            self._connection.feeds.discard(self)
+            self._thread.feeds.discard(self)
             self._arrived.set()
 
     async def _take(self) -> None:
@@ -255,8 +255,8 @@ class Feed:
 
     def interrupted(self) -> None:
         """A thread has given up, perhaps before it had the item that arrived for it."""
-        if not self._is_ahead and self.next < self._last and self._connection.tasks is not None:
-            self._connection.tasks.start_soon(self.withdraw)
+        if not self._is_ahead and self.next < self._last and self._thread.tasks is not None:
+            self._thread.tasks.start_soon(self.withdraw)
 
     def first(self) -> tuple[int, tuple[Any, Any] | None]:
         """Returns the number of the next item, and the item with the position after it if there is one. It

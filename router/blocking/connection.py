@@ -70,9 +70,9 @@ Attach = Callable[[], AbstractAsyncContextManager[Client]]
 class _Future(Future[Any]):
     """Refuses to wait in the thread that has to complete it."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, thread: ClientThread) -> None:
         super().__init__()
-        self._connection: Final = connection
+        self._thread: Final = thread
 
     def result(self, timeout: float | None = None) -> Any:
         self._check_waiter(timeout)
@@ -87,34 +87,33 @@ class _Future(Future[Any]):
             try:
                 fn(future)
             except (SystemExit, KeyboardInterrupt) as error:
-                if not self._connection.is_own_thread:
+                if not self._thread.is_own_thread:
                     raise
                 raise RuntimeError("a callback cannot end the client's thread") from error  # Future logs it.
 
         super().add_done_callback(contained)
 
     def _check_waiter(self, timeout: float | None) -> None:
-        if self._connection.is_own_thread and timeout != 0 and not self.done():
+        if self._thread.is_own_thread and timeout != 0 and not self.done():
             raise RuntimeError(_OWN_THREAD)
 
 
 class Opening(Openers):
-    """Stands for the async client of a connection. Opening a handle does not start the connection; everything
-    else does."""
+    """Stands for the async client of a thread. Everything but opening a handle starts that thread."""
 
-    def __init__(self, connection: Connection, namespace: str) -> None:
+    def __init__(self, thread: ClientThread, namespace: str) -> None:
         super().__init__(namespace)
-        self._connection: Final = connection
+        self._thread: Final = thread
 
     def together(self, key: str, *, namespace: str | None = None) -> Together:
         """Like the client's."""
         return Together(self, key, namespace)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._connection.client, name)
+        return getattr(self._thread.client, name)
 
 
-class Connection:
+class ClientThread:
     """The session of a blocking client in one process, and its thread. The first call starts both."""
 
     def __init__(self, attach: Attach, namespace: str) -> None:
@@ -133,9 +132,9 @@ class Connection:
         """What ended the thread by mistake."""
         self._failure: Exception | None = None
         """The error that :meth:`fail` got."""
-        self.successors: list[Connection] | None = None
+        self.successors: list[ClientThread] | None = None
         """A list if the thread could not start, as for a lack of file descriptors. The next call tries again,
-        with the first connection in it."""
+        with the first thread in it."""
         self._is_exiting = False
         self._is_abandoned = False
         self._unfinished = 0
@@ -160,7 +159,7 @@ class Connection:
 
     @property
     def client(self) -> Client:
-        """The async client, whose calls belong to the connection's thread. Starts the thread."""
+        """The async client, whose calls belong to the client's thread. Starts that thread."""
         if self._client is None:
             self._start()
         if self._client is None:
@@ -244,14 +243,14 @@ class Connection:
         return 0.0 if self._client is None else self._client.driver.core.settings.timeout_ms / 1000
 
     async def start_task(self, run: Callable[..., Awaitable[Any]]) -> None:
-        """Starts ``run`` on the connection's thread, and waits until it says that it has started. Raises its
+        """Starts ``run`` on the client's thread, and waits until it says that it has started. Raises its
         error if it fails before that, and ``ClientClosed`` if the client is closed."""
         if self.tasks is None:
             raise ClientClosed(CLOSED)
         await self.tasks.start(run)
 
     def post(self, function: Callable[..., object], *arguments: Any) -> bool:
-        """Makes the connection's thread call ``function`` soon. Returns False if the thread has ended, or is
+        """Makes the client's thread call ``function`` soon. Returns False if the thread has ended, or is
         in the process that this one was forked from."""
         if self._token is None:
             return False
@@ -320,7 +319,7 @@ class Connection:
             self._report_unfinished()
 
     def abandon(self) -> None:
-        """Leaves the connection to the process that this one was forked from. The async client closes its
+        """Leaves the session to the process that this one was forked from. The async client closes its
         copies of the sockets."""
         self._token = None
         self._is_abandoned = True
@@ -529,7 +528,7 @@ class Connection:
 
     @property
     def is_own_thread(self) -> bool:
-        """Whether the caller runs in the connection's thread, where it cannot wait for a call."""
+        """Whether the caller runs in the client's thread, where it cannot wait for a call."""
         return threading.current_thread() is self._thread
 
     def _is_held_up(self) -> bool:
@@ -550,20 +549,20 @@ def _shortened(error: BaseException) -> TracebackType | None:
 
 # --- The ends of processes, and forks -----------------------------------------------------------------
 
-_running: Final[set[Connection]] = set()
-"""The connections of this process whose threads run."""
+_running: Final[set[ClientThread]] = set()
+"""The client threads that run in this process."""
 
 
 def _stop_all() -> None:
     """Ends all sessions when the process exits, and only daemon threads are left."""
     _notice_fork()
-    connections = list(_running)
-    for connection in connections:
-        connection.stop_at_exit()
+    threads = list(_running)
+    for thread in threads:
+        thread.stop_at_exit()
     deadline = steady_seconds() + EXIT_SECONDS
     with suppress(KeyboardInterrupt):  # The user does not want to wait.
-        for connection in connections:
-            connection.join(deadline - steady_seconds())
+        for thread in threads:
+            thread.join(deadline - steady_seconds())
 
 
 def _check_threads() -> None:
@@ -622,29 +621,28 @@ class Sessions:
     def __init__(self, attach: Attach, namespace: str) -> None:
         self._attach: Final = attach
         self.namespace: Final = namespace
-        self._connection = Connection(attach, namespace)
+        self._thread = ClientThread(attach, namespace)
         _clients.add(self)
 
     @property
-    def connection(self) -> Connection:
-        """That of this process."""
+    def connection(self) -> ClientThread:
+        """The thread of this process."""
         _notice_fork()
-        connection = self._connection
-        while (successors := connection.successors) is not None:
+        thread = self._thread
+        while (successors := thread.successors) is not None:
             if not successors:
-                successors.append(Connection(self._attach, self.namespace))
-            connection = self._connection = successors[0]
-        return connection
+                successors.append(ClientThread(self._attach, self.namespace))
+            thread = self._thread = successors[0]
+        return thread
 
     def renew(self) -> None:
         """Begins anew in a forked process. A closed client stays closed."""
-        former = self._connection
-        self._connection = Connection(self._attach, self.namespace)
-        self._connection.is_closed = former.is_closed and former.successors is None
-        former.abandon()
+        inherited, self._thread = self._thread, ClientThread(self._attach, self.namespace)
+        self._thread.is_closed = inherited.is_closed and inherited.successors is None
+        inherited.abandon()
 
     def __del__(self) -> None:
-        self._connection.stop_when_idle()
+        self._thread.stop_when_idle()
 
 
 _clients: Final[WeakSet[Sessions]] = WeakSet()
@@ -663,8 +661,8 @@ def _notice_fork() -> None:
 
 
 def _after_fork() -> None:
-    for connection in _running:
-        connection.abandon()
+    for thread in _running:
+        thread.abandon()
     _running.clear()
     for sessions in list(_clients):
         sessions.renew()

@@ -30,7 +30,7 @@ from quorate.primitives.runtime.interrupting import after_statement, watched_exi
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.calls import Call, check_timeout
-from quorate.router.blocking.connection import Connection, Opening, Sessions
+from quorate.router.blocking.connection import ClientThread, Opening, Sessions
 from quorate.router.blocking.copies import as_it_is_now
 from quorate.router.blocking.order import ALONE, READ, turn_of
 from quorate.router.blocking.waits import steady_seconds
@@ -64,31 +64,31 @@ class Remote:
         belongs to the present session."""
         self._sessions: Final = sessions
         self._path: Final = path
-        self._connection = sessions.connection
-        self._inner = path(self._connection.opening) if inner is None and path is not None else inner
+        self._thread = sessions.connection
+        self._inner = path(self._thread.opening) if inner is None and path is not None else inner
         self._is_submitting = False
         self._original: Self | None = None
         """In the copy that ``Client.submit`` calls: the object that the program has."""
 
     def _find(self) -> Any:
         """Returns the async object of this process."""
-        connection = self._sessions.connection
-        if self._connection is not connection:
+        thread = self._sessions.connection
+        if self._thread is not thread:
             if self._path is None:
-                raise self._connection.elsewhere()
-            self._inner = self._path(connection.opening)
-            self._connection = connection
+                raise self._thread.elsewhere()
+            self._inner = self._path(thread.opening)
+            self._thread = thread
         return self._inner
 
     def _run(self, call: Call) -> Any:
         """Waits for a call and returns its outcome; for ``Client.submit``, returns its ``Future``."""
-        return self._connection.submit(call) if self._is_submitting else self._connection.wait(call)
+        return self._thread.submit(call) if self._is_submitting else self._thread.wait(call)
 
     def _call(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method."""
         method = getattr(self._find(), name)
         call = Call(method, arguments, options, timeout=timeout, turn=turn_of(method, options=options))
-        return self._connection.submit(call) if self._is_submitting else self._connection.wait(call)
+        return self._thread.submit(call) if self._is_submitting else self._thread.wait(call)
 
     def _perform(self, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls a method that does not wait, in the client's thread: no other may change the client."""
@@ -97,7 +97,7 @@ class Remote:
         async def perform() -> Any:
             return method(*arguments, **options)
 
-        return self._connection.wait(Call(perform, what=method))
+        return self._thread.wait(Call(perform, what=method))
 
     def _obtain(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method whose result has a blocking class."""
@@ -128,8 +128,8 @@ class Remote:
         method = getattr(self._find(), name)
         if self._path is None or self._is_submitting:
             return self._call(timeout, name, *arguments, **options)
-        here = self._path(_Here(self._connection, self._sessions.namespace, method, timeout))
-        step = getattr(here, name)(*arguments, **options)
+        handle = self._path(_InCallingThread(self._thread, self._sessions.namespace, method, timeout))
+        step = getattr(handle, name)(*arguments, **options)
         try:
             step.send(None)
         except StopIteration as stop:
@@ -186,21 +186,21 @@ class Remote:
         return repr(self._inner)
 
 
-class _Here(Opening):
+class _InCallingThread(Opening):
     """Stands for the async client while a method runs in the calling thread, which waits for each of the
     method's calls to the cluster."""
 
     def __init__(
-        self, connection: Connection, namespace: str, what: Callable[..., Any], timeout: float | None
+        self, thread: ClientThread, namespace: str, what: Callable[..., Any], timeout: float | None
     ) -> None:
-        super().__init__(connection, namespace)
+        super().__init__(thread, namespace)
         self._what: Final = what
         self.gathering: Final = Gathering()  # The client's own belongs to the client's thread.
         self._timeout: Final = check_timeout(timeout)
         self._began: Final = steady_seconds()
 
     def __getattr__(self, name: str) -> Any:
-        method = getattr(self._connection.client, name)
+        method = getattr(self._thread.client, name)
         if name in ("clock_seconds", "lease", "watch"):  # They do not wait.
             return method
 
@@ -209,7 +209,7 @@ class _Here(Opening):
             if left:  # It must not become 0, which has a meaning of its own.
                 left = max(left - (steady_seconds() - self._began), 1e-9)
             call = Call(method, arguments, options, what=self._what, timeout=left, turn=turn_of(self._what))
-            return self._connection.wait(call)
+            return self._thread.wait(call)
 
         return wait
 
@@ -234,30 +234,30 @@ class _Managing(Remote):
         self._unwatch = after_statement(manager, frame, abandon)
 
     def _abandon_soon(self) -> None:
-        if self._connection.process == os.getpid() and not self._connection.is_closed:
+        if self._thread.process == os.getpid() and not self._thread.is_closed:
             with suppress(ClientClosed):  # Closing has released it.
-                self._connection.submit(Call(self._abandon))
+                self._thread.submit(Call(self._abandon))
 
     async def _abandon(self) -> None:
         if self._block is not None:
             self._block.leave_soon(holding.Interrupted)
 
     def _leave(self, raised: type[BaseException] | None) -> None:
-        block, connection = self._block, self._connection
+        block, thread = self._block, self._thread
         if block is None:
             return
-        if connection.is_own_thread:  # The garbage collector closes a generator in any thread.
-            connection.post(block.leave_soon, raised)
-        elif raised is GeneratorExit and connection.is_closed:  # Python closes the generator at its exit.
+        if thread.is_own_thread:  # The garbage collector closes a generator in any thread.
+            thread.post(block.leave_soon, raised)
+        elif raised is GeneratorExit and thread.is_closed:  # Python closes the generator at its exit.
             return
-        elif self._sessions.connection is connection:
+        elif self._sessions.connection is thread:
             try:
-                connection.wait(Call(block.leave, (raised,)))
+                thread.wait(Call(block.leave, (raised,)))
             except BaseException:
-                connection.post(block.leave_soon, raised)  # A handler may have raised before the call.
+                thread.post(block.leave_soon, raised)  # A handler may have raised before the call.
                 raise
         elif raised is None:
-            raise connection.elsewhere()
+            raise thread.elsewhere()
         if self._unwatch is not None:
             self._unwatch()
 
@@ -297,7 +297,7 @@ class Held(_Managing):
         async def attend() -> None:
             (await self._guard()).when_lost(callback)
 
-        self._connection.wait(Call(attend))
+        self._thread.wait(Call(attend))
 
     @property
     def state(self) -> str:
@@ -326,9 +326,9 @@ class Held(_Managing):
                     self._block.leave_soon()
 
         call = Call(release, what=inner.release, timeout=timeout, turn=turn_of(inner.release))
-        if self._connection.is_own_thread and not self._is_submitting:  # Finalizers run in any thread.
+        if self._thread.is_own_thread and not self._is_submitting:  # Finalizers run in any thread.
             with suppress(ClientClosed):  # Closing releases it.
-                self._connection.submit(call)
+                self._thread.submit(call)
             return not _is_over(self)
         released: bool = self._run(call)
         return released
@@ -336,7 +336,7 @@ class Held(_Managing):
     async def _guard(self) -> Block:
         """Starts a task on the client's thread that guards the grant, unless there is one."""
         if self._block is None:
-            self._block = Block(self._connection, self._inner)
+            self._block = Block(self._thread, self._inner)
             with trio.CancelScope(shield=True):  # It does not wait for the cluster.
                 await self._block.enter()
         return self._block
@@ -352,7 +352,7 @@ class Held(_Managing):
             self._watch(self, sys._getframe(1))
             self._find()
             self._was_entered = True
-            self._connection.wait(Call(self._guard))
+            self._thread.wait(Call(self._guard))
         except BaseException:
             self._abandon_soon()
             raise
@@ -403,7 +403,7 @@ class Acquirer(Remote, Generic[H]):
 
         async def enter() -> Block:
             held = await lock.acquire()
-            block = Block(self._connection, held)
+            block = Block(self._thread, held)
             with trio.CancelScope(shield=True):  # It does not wait for the cluster.
                 await block.enter()
             return block
@@ -419,7 +419,7 @@ class Acquirer(Remote, Generic[H]):
             return grant
 
         try:
-            found: H = self._connection.wait(Call(enter, what=lock.acquire, made=entered))
+            found: H = self._thread.wait(Call(enter, what=lock.acquire, made=entered))
             return found
         except BaseException:
             self._blocks.discard(entry)  # Otherwise an outer block would leave this one instead of its own.
@@ -446,9 +446,9 @@ class Entering(_Managing, Generic[T]):
 
     def __enter__(self) -> T:
         """Waits until the block may begin."""
-        block, entered = Block(self._connection, self._find()), partial(self._entered, sys._getframe(1))
+        block, entered = Block(self._thread, self._find()), partial(self._entered, sys._getframe(1))
         call = Call(block.enter, what=self._what, made=entered, timeout=self._timeout)
-        value: T = self._connection.wait(call)
+        value: T = self._thread.wait(call)
         return value
 
     def _entered(self, frame: FrameType, block: Block) -> Any:
@@ -490,7 +490,7 @@ class Items(Remote, Iterator[T]):
     def _begin(self) -> Feed:
         while self._feed is None:
             self._find()
-            self._connection.wait(self._starting())
+            self._thread.wait(self._starting())
         return self._feed
 
     def _starting(self, made: Callable[[Any], Any] | None = None) -> Call:
@@ -501,12 +501,12 @@ class Items(Remote, Iterator[T]):
         """Starts the feed, unless there is one. On the client's thread."""
         async with self._beginning:  # A second feed would take items that no thread gets.
             if self._feed is None:
-                feed = await Feed(self._connection, self._inner).start()
+                feed = await Feed(self._thread, self._inner).start()
                 self._position = feed.position
                 self._feed = feed
                 if self._is_closed:  # By another thread or a signal handler, which had no feed to close.
                     feed.close()
-                finalize(self, self._connection.post, feed.close).atexit = False
+                finalize(self, self._thread.post, feed.close).atexit = False
 
     def __iter__(self) -> Self:
         """Returns itself."""
@@ -530,9 +530,9 @@ class Items(Remote, Iterator[T]):
                         self._position = position
                         return found
                 elif end is None:
-                    self._connection.wait(Call(feed.more, what=self._what, timeout=self._timeout))
+                    self._thread.wait(Call(feed.more, what=self._what, timeout=self._timeout))
             except BaseException:
-                self._connection.post(feed.interrupted)
+                self._thread.post(feed.interrupted)
                 raise
             if taken is None and end is not None:
                 raise end.with_traceback(None)
@@ -610,7 +610,7 @@ class Items(Remote, Iterator[T]):
         does dropping the last reference, as a ``for`` loop does at its end."""
         self._is_closed = True
         if self._feed is not None:
-            self._connection.post(self._feed.close)
+            self._thread.post(self._feed.close)
 
     def __enter__(self) -> Self:
         """Begins now, not with the first item."""

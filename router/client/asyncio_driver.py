@@ -99,12 +99,12 @@ class AsyncioDriver(ClientDriver):
 
     # --- Calls ----------------------------------------------------------------------------------------
 
-    def is_here(self) -> bool:
+    def is_in_own_loop(self) -> bool:
         """Whether the caller runs in the client's event loop."""
         return runs_here(self._loop)
 
     def begin(self) -> int:
-        if not self.is_here():
+        if not self.is_in_own_loop():
             raise self._misplaced(
                 "the client belongs to another asyncio loop; connect in this one, use"
                 " `asyncio.run_coroutine_threadsafe` to call it in its own, or `quorate.blocking.connect`,"
@@ -294,7 +294,7 @@ class _Running:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if not self._driver.is_here():
+        if not self._driver.is_in_own_loop():
             return  # The program closed the loop first, and Python closes the coroutines that it abandoned.
         self._driver.kept.drop()
         if error is not None:

@@ -110,15 +110,15 @@ class Catalog:
         ``number`` is their type, or 0 for all types."""
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
-        known: ShardMap | None = None
+        listed_by: ShardMap | None = None
         every: list[_Pages] = []
         last = ""
         while True:
             shard_map = driver.core.shard_map
             if shard_map is None:
                 raise Unavailable("no node was reached yet")
-            former, known = known, shard_map
-            if former is not shard_map and (former is None or former.moved_slots(shard_map)):
+            previous, listed_by = listed_by, shard_map
+            if previous is not shard_map and (previous is None or previous.moved_slots(shard_map)):
                 # Names have moved to other groups: go on behind the last one with the pages of all groups.
                 every = [_Pages(GroupId(group), last) for group in sorted(set(shard_map.owners))]
                 await self._fetch(every, space, wanted, number)
@@ -142,7 +142,7 @@ class Catalog:
             try:
                 for pages in every:
                     call = core.catalog.names(
-                        driver.clock(), pages.group, space, prefix, pages.after, type
+                        driver.clock(), pages.group, space, prefix, after=pages.after, type=type
                     )
                     calls.append((pages, call))
                 for pages, call in calls:

@@ -118,9 +118,9 @@ def attach(
     space = check_namespace(namespace)
     settings = SessionSettings(timeout_ms=round(session_timeout * 1000), is_in_node=is_in_node)
     shown = name if name is not None else f"{socket.gethostname()}/{os.getpid()}"
-    chance = SystemRandom() if random is None else random
+    randomness = SystemRandom() if random is None else random
     core = SessionCore(
-        chance.randbytes(16), addresses, chance, name=shown, settings=settings,
+        randomness.randbytes(16), addresses, randomness, name=shown, settings=settings,
         token=None if token is None else token.token_for, identity=identity or _identity(credentials, token),
     )
 
@@ -131,7 +131,7 @@ def attach(
         )
         return driver
 
-    return _Connection(driver, space, None if tracing is None else tracer_of(tracing))
+    return _ClientBlock(driver, space, None if tracing is None else tracer_of(tracing))
 
 
 def tracer_of(share: float) -> CallTracer:
@@ -168,7 +168,7 @@ def _driver_class() -> type[TrioDriver | AsyncioDriver]:
     raise RuntimeError("quorate.connect needs trio or asyncio to run; elsewhere use quorate.blocking.connect")
 
 
-class _Connection(AbstractAsyncContextManager["Client"]):
+class _ClientBlock(AbstractAsyncContextManager["Client"]):
     """What :func:`connect` returns: the block in which a client is connected."""
 
     def __init__(

@@ -120,7 +120,7 @@ class HeldPartition(HeldLease):
     def guard(self, scope: Cancellable) -> LeaseGuard:
         """Returns a context manager that cancels ``scope`` when the lease is lost."""
         self.caller = ref(current_callers()[-1])
-        return _PartitionGuard(self, self._entered, self._lease, self._clock, scope, self._guards)
+        return _PartitionGuard(self, scope)
 
     def hold(self) -> None:
         """Keeps the lease alive for one more thing that is held."""
@@ -145,18 +145,14 @@ class HeldPartition(HeldLease):
 class _PartitionGuard(LeaseGuard):
     """Also cancels its scope when the primitive is deleted."""
 
-    __slots__ = ("_entered", "_held")
+    __slots__ = ("_held",)
 
-    def __init__(
-        self, held: HeldPartition, entered: list[LeaseGuard], lease: SlotLease, clock: Clock,
-        scope: Cancellable, guards: Guards,
-    ) -> None:
-        super().__init__(lease, clock, scope, guards)
+    def __init__(self, held: HeldPartition, scope: Cancellable) -> None:
+        super().__init__(held._lease, held._clock, scope, held._guards)
         self._held: Final = held
-        self._entered: Final = entered
 
     def __enter__(self) -> LeaseGuard:
-        self._entered.append(self)
+        self._held._entered.append(self)
         if self._held.is_deleted:
             self.lose()
         return super().__enter__()
@@ -164,7 +160,7 @@ class _PartitionGuard(LeaseGuard):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._entered.remove(self)
+        self._held._entered.remove(self)
         super().__exit__(kind, error, trace)
 
 

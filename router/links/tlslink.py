@@ -108,7 +108,21 @@ async def accept_secured(
     lost, closes it and raises ``OSError``."""
     try:
         with trio.move_on_after(limit_s):
-            return await _accept(stream, transfer, credentials, refused, check, accepts_tokens, is_for_etcd)
+            first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
+            if first != _HANDSHAKE_RECORD:
+                if not first or credentials.allows_plaintext:
+                    return transfer  # After the end of the stream, the link finds that nothing follows.
+                await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
+                raise NotTls("it does not use TLS")
+            secured = await secure(
+                stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
+            )
+            objection = None if check is None else check(secured.session.certificate)
+            objection = secured.session.objection or objection
+            if objection:
+                await _send(secured, stream.socket.fileno(), refused(objection))
+                raise TlsFailed(objection)
+            return secured
         raise TlsFailed(f"it sent no TLS handshake within {limit_s:g} s")
     except OSError:
         try:
@@ -119,27 +133,6 @@ async def accept_secured(
     except BaseException:
         stream.socket.close()
         raise
-
-
-async def _accept(
-    stream: Any, transfer: Transfer, credentials: Credentials, refused: Callable[[str], bytes],
-    check: Callable[[Certificate | None], str | None] | None, accepts_tokens: bool, is_for_etcd: bool,
-) -> Transfer:
-    first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
-    if first != _HANDSHAKE_RECORD:
-        if not first or credentials.allows_plaintext:
-            return transfer  # After the end of the stream, the link finds that nothing follows.
-        await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
-        raise NotTls("it does not use TLS")
-    secured = await secure(
-        stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
-    )
-    objection = None if check is None else check(secured.session.certificate)
-    objection = secured.session.objection or objection
-    if objection:
-        await _send(secured, stream.socket.fileno(), refused(objection))
-        raise TlsFailed(objection)
-    return secured
 
 
 async def see_off(stream: Any, transfer: Transfer) -> None:

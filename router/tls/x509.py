@@ -31,7 +31,7 @@ _SERVER_AUTH: Final = b"\x2b\x06\x01\x05\x05\x07\x03\x01"
 _LONG: Final = 0x80
 """A longer element says in how many bytes its length is."""
 _LENGTH_BYTES_MAX: Final = 4
-_FORMER_CENTURY: Final = "50"
+_LAST_CENTURY: Final = "50"
 
 
 class Element(NamedTuple):
@@ -94,7 +94,7 @@ class Certificate:
         dates = elements(self._validity)
         text = dates[-1].content.decode("ascii") if dates else ""
         if dates and dates[-1].tag == _UTC_TIME:  # It has two digits for the year.
-            text = ("19" if text >= _FORMER_CENTURY else "20") + text
+            text = ("19" if text >= _LAST_CENTURY else "20") + text
         return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
 
     def _extension(self, wanted: bytes) -> bytes | None:

@@ -275,7 +275,7 @@ def decode_hello(payload: bytes) -> Hello:
     token = more[0] if more and type(more[0]) is str else ""
     seen = _decode_seen(more[1]) if len(more) > 1 else None
     caller_address = more[2] if len(more) > 2 and type(more[2]) is str else ""
-    return Hello(name, capabilities, True, token, seen, caller_address)
+    return Hello(name, capabilities, True, token=token, seen=seen, caller_address=caller_address)
 
 
 def _decode_seen(item: Any) -> Seen | None:
@@ -303,7 +303,7 @@ def decode_welcome(payload: bytes) -> Welcome:
     if len(cluster_id) != 16 or len(boot_id) != 16:
         raise ProtocolError("a WELCOME has a cluster id or boot id that is not 16 bytes long")
     capabilities = _decode_capabilities(blob, FrameKind.WELCOME)[0] if blob else None
-    return Welcome(version, cluster_id, node_id, boot_id, map_version, capabilities)
+    return Welcome(version, cluster_id, node_id, boot_id, map_version, capabilities=capabilities)
 
 
 def accept_welcome(welcome: Welcome, capabilities: Capabilities = CAPABILITIES) -> Negotiated:

@@ -106,11 +106,11 @@ def encode_event(
     revision: int, number: int, kind: int, key: bytes, value: bytes, previous: bytes | None = None
 ) -> bytes:
     """Encodes an event within a part."""
-    former = previous or b""
-    rest = _EVENT.size - 4 + len(key) + len(value) + len(former)
+    old_value = previous or b""
+    rest = _EVENT.size - 4 + len(key) + len(value) + len(old_value)
     flags = 0 if previous is None else _HAS_PREVIOUS
-    head = _EVENT.pack(rest, revision, number, kind, flags, len(key), len(value), len(former))
-    return b"".join((head, key, value, former))
+    head = _EVENT.pack(rest, revision, number, kind, flags, len(key), len(value), len(old_value))
+    return b"".join((head, key, value, old_value))
 
 
 def encode_part(watch: int, events: bytes) -> bytes:
@@ -144,17 +144,17 @@ def _decode_event(payload: bytes, at: int, end: int) -> tuple[tuple[WireEvent, i
     start = at + _EVENT.size
     if start > end:
         raise ProtocolError("an event is cut short")
-    size, revision, number, kind, flags, key_length, value_length, former_length = _EVENT.unpack_from(
+    size, revision, number, kind, flags, key_length, value_length, previous_length = _EVENT.unpack_from(
         payload, at
     )
     value_at = start + key_length
-    former_at = value_at + value_length
-    after = former_at + former_length
+    previous_at = value_at + value_length
+    after = previous_at + previous_length
     if at + 4 + size != after or after > end:
         raise ProtocolError("an event's length does not fit its part")
-    former = payload[former_at:after] if flags & _HAS_PREVIOUS else None
+    old_value = payload[previous_at:after] if flags & _HAS_PREVIOUS else None
     event = WireEvent(
-        revision, number, kind, payload[start:value_at], payload[value_at:former_at], former
+        revision, number, kind, payload[start:value_at], payload[value_at:previous_at], old_value
     )
     return (event, after - at), after
 

@@ -18,7 +18,7 @@ import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.router.blocking.calls import Call
-from quorate.router.blocking.connection import Connection
+from quorate.router.blocking.connection import ClientThread
 from quorate.router.blocking.waits import Flag
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S
@@ -113,14 +113,14 @@ def test_all_tasks_that_a_signals_handler_keeps_from_their_caller_go_to_the_next
 def test_a_result_that_arrives_as_its_future_is_cancelled_goes_to_the_next_caller(
     client: Client, node: Cluster, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    finish = Connection._finish
+    finish = ClientThread._finish
 
-    def cancel_first(connection: Connection, call: Call) -> bool:
+    def cancel_first(thread: ClientThread, call: Call) -> bool:
         if call.future is not None:
             assert call.future.cancel()
-        return finish(connection, call)
+        return finish(thread, call)
 
-    monkeypatch.setattr(Connection, "_finish", cancel_first)
+    monkeypatch.setattr(ClientThread, "_finish", cancel_first)
     future = client.submit(METHODS[kind](client))
     with pytest.raises(CancelledError):
         future.result(GUARD_S)
