@@ -19,8 +19,8 @@ class InvariantViolation(BaseException):
 
 
 class MachineMissing(InvariantViolation):
-    """The log has calls of a user's machine that this node does not know. The node stops, and can go on once
-    it is started with the machine's module. The text says so."""
+    """The log has calls of a user's machine that this node does not know. The node stops, and can continue
+    once it is started with the machine's module. The text says so."""
 
 
 class Retry(StrEnum):
@@ -117,8 +117,8 @@ class Overloaded(QuorateError):
 
 class DiskFull(Overloaded):
     """The disk of the node that leads the group has no space for new data. The call took no effect. Reads
-    still succeed, and so do calls that remove something or that programs need to go on, such as those that
-    take a task, save a consumer's position or acquire a lock."""
+    still succeed, and so do calls that remove something or that programs need to make progress, such as those
+    that take a task, save a consumer's position or acquire a lock."""
 
 
 class QuotaExceeded(Overloaded):
@@ -144,8 +144,8 @@ class CommandRefused(QuorateError):
 
 
 class UpgradeNeeded(QuorateError):
-    """The cluster cannot do this yet: its level is too low, or a node lacks the state machine. The text says
-    what to do. The call took no effect."""
+    """The cluster cannot do this yet: its feature level is too low, or a node lacks the state machine. The
+    text says what to do. The call took no effect."""
 
     retry = Retry.SAFE
 
@@ -163,7 +163,7 @@ def with_hint(text: str, wait_ms: int) -> str:
 
 
 def hinted_ms(text: str) -> int:
-    """What :func:`with_hint` has added; 0: nothing."""
+    """Returns the delay that :func:`with_hint` has added; 0: nothing."""
     found = _HINT.search(text)
     return int(found[1]) if found else 0
 

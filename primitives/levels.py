@@ -1,4 +1,4 @@
-"""Each feature that came after the first release, and the level of the cluster from which it exists.
+"""Each feature that came after the first release, and the feature level from which it exists.
 
 Never change a number: logs, stores and other releases rely on it. A new feature gets a line here, with a
 level above that of the last release. ``host/levels.py`` finds the level at which an entry is applied.
@@ -43,7 +43,7 @@ LEVEL_OF_SUCCESSION: Final = 6
 """A partitioned primitive continues above all revisions of deleted primitives with its name."""
 
 LEVEL_OF_TRANSACTIONS: Final = 7
-"""Names that lie together, and transactions."""
+"""Co-located names, and transactions."""
 LEVEL_OF_TASK_TOOLS: Final = 7
 """The operations of work queues and maps that Celery, APScheduler and Django need."""
 
@@ -54,7 +54,7 @@ LEVEL_OF_LARGE_KEY_SPACES: Final = 9
 """Key spaces give whole answers at any size, and their leases outlast a leader change."""
 
 LEVEL_OF_COMPUTERS: Final = 10
-"""Several nodes share a computer, which the balancer gives at most one voter of a group."""
+"""Several nodes share a host, which the balancer gives at most one voter of a group."""
 LEVEL_OF_CALLERS: Final = 10
 """Every node that knows this level narrows another node's rights to those of the caller that it names."""
 

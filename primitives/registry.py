@@ -23,11 +23,11 @@ class PrimitiveType(NamedTuple):
     summary: str
     """The command group's line in ``quorate --help``."""
     exports: tuple[str, ...] = ()
-    """What ``quorate`` exports of the handle's module besides the handle."""
+    """The names that ``quorate`` exports from the handle's module besides the handle."""
     command: str = ""
     """The name of its command group, if it is not the type's."""
     features: str = ""
-    """What the table of types says after the first paragraph of the handle's docstring."""
+    """The text in the table of types after the first paragraph of the handle's docstring."""
 
     @property
     def handle(self) -> str:
@@ -68,7 +68,7 @@ TYPES: Final = (
     PrimitiveType("set", "Sets: distinct elements."),
     PrimitiveType("queue", "Queues: first in, first out; each element goes to one consumer.", ("QueueFull",)),
     PrimitiveType(
-        "election", "Elections: run a command on one computer at a time.",
+        "election", "Elections: run a command on one host at a time.",
         ("Candidate", "Deposed", "Leadership", "Term"),
         features="With fencing tokens.",
     ),
@@ -110,7 +110,7 @@ TYPES: Final = (
         "barrier", "Barriers: parties that wait for each other.", ("BrokenBarrier", "Round"),
         features="Parties can work in rounds.",
     ),
-    PrimitiveType("id_generator", "Id generators: numbers that nobody else gets."),
+    PrimitiveType("id_generator", "Id generators: numbers that are unique among all clients."),
     PrimitiveType(
         "log", "Logs: entries in order, for any number of readers.", ("EntriesMissed", "LogEntry", "LogInfo"),
         features="With named consumers and retention.",

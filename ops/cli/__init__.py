@@ -1,1 +1,1 @@
-"""What all commands share: parsing, help, output, exit codes. ``app.py`` lists the commands."""
+"""Code that all commands share: parsing, help, output, exit codes. ``app.py`` lists the commands."""

@@ -37,7 +37,7 @@ _DATA: Final = {
 }
 """With a group of commands for each type."""
 _CLUSTER: Final = {
-    "dev": ("start:dev", "Run a cluster on this computer, for development."),
+    "dev": ("start:dev", "Run a cluster on this host, for development."),
     "serve": ("start:serve", "Run one node of a cluster."),
     "status": ("status:status", "Print the state of nodes and groups."),
     "top": ("top:top", "Show the load of nodes and groups, refreshed every second."),
@@ -66,8 +66,8 @@ _SECURITY: Final = {
 _TOOLS: Final = {
     "context": ("context:app", "Names for clusters: add, list, use, remove."),
     "completion": ("completion:app", "Complete commands, options and names in bash, zsh and fish."),
-    "proxy": ("proxy:proxy", "Serve all primitives over gRPC, to programs on this computer."),
-    "check": ("check:app", "Check a computer, a stopped node's data, or a recorded history."),
+    "proxy": ("proxy:proxy", "Serve all primitives over gRPC, to programs on this host."),
+    "check": ("check:app", "Check a host, a stopped node's data, or a recorded history."),
     "simulate": ("simulate:simulate", "Run simulated clusters under random, repeatable faults."),
     "bench": ("bench:app", "Measure Quorate and other systems, and compare the results."),
     "support-bundle": (

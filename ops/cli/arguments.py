@@ -167,7 +167,7 @@ HostPort = Annotated[str, Parameter(metavar="HOST:PORT")]
 Flag = bool
 KeyArgument = Annotated[Key, Meaning.KEY]
 Prefix = Annotated[KeyArgument, FILLED]
-"""What keys begin with."""
+"""A prefix of keys."""
 ValueArgument = Annotated[Any, Meaning.VALUE]
 CommandLine = Annotated[str, Parameter(metavar="-- COMMAND ...")]
 """The type of ``*command``: another program and its arguments."""

@@ -1,4 +1,4 @@
-"""Commands that talk to a cluster: their common options, their client and their time limit."""
+"""Commands that talk to a cluster: their common options, their client and their timeout."""
 
 from __future__ import annotations
 
@@ -84,18 +84,18 @@ class CommonOptions:
     """File with your token; see `quorate token`. Default: $QUORATE_TOKEN, or the file that
     $QUORATE_TOKEN_FILE names."""
     timeout: Seconds | None = None
-    """Time limit, in seconds or with a unit: 250ms, 2m. Default: 10s, or none for commands that wait."""
+    """Timeout, in seconds or with a unit: 250ms, 2m. Default: 10s, or none for commands that wait."""
     wait: Seconds | None = None
     """Wait up to this long for a cluster that is down or starting. Default: fail at once if every address
     refuses the connection."""
 
     @property
     def limit_s(self) -> float:
-        """The time limit of a command that always has one."""
+        """The timeout of a command that always has one."""
         return TIMEOUT_S if self.timeout is None else self.timeout
 
     def counts_from(self, started: float) -> float:
-        """When the time limit starts: with the first attempt to connect, or now that a node has answered if
+        """When the timeout starts: with the first attempt to connect, or now that a node has answered if
         ``--wait`` gave the cluster time to start."""
         return started if self.wait is None else trio.current_time()
 
@@ -157,7 +157,7 @@ class Naming(CommonOptions):
     """Options of every command that names a primitive."""
 
     together: Annotated[str | None, Parameter(metavar="KEY")] = None
-    """The name is one of those that lie together under this key; see `quorate transact`."""
+    """The name is co-located with others under this key; see `quorate transact`."""
 
     def full_name(self, name: str) -> str:
         """The name by which the cluster knows a primitive. Raises UsageError if there can be none."""
@@ -172,7 +172,7 @@ NAMING: Final = Naming()
 
 @asynccontextmanager
 async def connected(common: CommonOptions, *, tells: bool = True, **options: Any) -> AsyncIterator[Client]:
-    """A client without a time limit. Raises UsageError for a wrong URL. With ``tells`` it reports on standard
+    """A client without a timeout. Raises UsageError for a wrong URL. With ``tells`` it reports on standard
     error that it has lost its last node, and that it has reached one again."""
     tracing = share_of_traces()
     anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
@@ -200,7 +200,7 @@ def _tell(outage: Outage) -> None:
 async def reach(client: Client, common: CommonOptions) -> float:
     """Waits until a node answers. Returns the time from which the command's limit counts.
 
-    Raises Failure (unavailable) at once if every address refuses the connection, or after the time limit;
+    Raises Failure (unavailable) at once if every address refuses the connection, or after the timeout;
     with ``--wait`` only after that time."""
     started = trio.current_time()
     limit_s = common.limit_s if common.wait is None else common.wait
@@ -222,7 +222,7 @@ async def reach(client: Client, common: CommonOptions) -> float:
 
 @asynccontextmanager
 async def within_limit(common: CommonOptions, *, changes: bool) -> AsyncIterator[Client]:
-    """A client that has reached a node, for a block with a time limit.
+    """A client that has reached a node, for a block with a timeout.
 
     Raises Failure after the limit: "unavailable", or "unknown outcome" if the command ``changes`` something.
     """
@@ -254,7 +254,7 @@ def changing(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
 
 async def administer(client: Client, operation: str, *arguments: Any) -> Any:
     """Runs an administrator's operation; see ``Client.admin``. While its group has no leader, such as during
-    an election, it tries again: until the command's time limit, or for 10 s if there is none."""
+    an election, it tries again: until the command's timeout, or for 10 s if there is none."""
     limit = trio.current_effective_deadline()
     if limit == math.inf:
         limit = trio.current_time() + TIMEOUT_S
@@ -273,7 +273,7 @@ async def administer(client: Client, operation: str, *arguments: Any) -> Any:
 
 
 async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callable[[], Awaitable[T]]) -> T:
-    """Asks again until an answer ``is_final``: for ``ELECTION_S``, and not beyond the command's time limit.
+    """Asks again until an answer ``is_final``: for ``ELECTION_S``, and not beyond the command's timeout.
     Returns the last answer. Groups of a healthy cluster have no leader for a moment, too, whenever the
     balancer moves a leadership."""
     limit = min(trio.current_time() + ELECTION_S, trio.current_effective_deadline() - 2 * _RETRY_S)
@@ -286,7 +286,7 @@ async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callabl
 
 @asynccontextmanager
 async def following(common: CommonOptions) -> AsyncIterator[Client]:
-    """A client that has reached a node, for a block that handles its time limit itself."""
+    """A client that has reached a node, for a block that handles its timeout itself."""
     async with connected(common) as client:
         await reach(client, common)
         yield client

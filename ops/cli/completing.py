@@ -35,13 +35,13 @@ class Word(NamedTuple):
 
 @dataclass
 class Offer:
-    """What could come next."""
+    """The completions for the next word."""
 
     words: list[Word] = field(default_factory=list)
     files: bool = False
     """Whether a file or another program is expected."""
     names_of: str = ""
-    """What is named here, if anything: "node", "user" or the like, "primitive" or a type of primitive."""
+    """The kind of name that belongs here, if any: "node", "user", "primitive", a type, or the like."""
     before: str = ""
     """The part of the current word before the value: ``--url=``."""
     options: dict[str, str] = field(default_factory=dict)
@@ -49,7 +49,7 @@ class Offer:
 
 
 def offer(program: App, words: Sequence[str], current: str) -> Offer:
-    """What could take the place of ``current``, after ``words``; without regard to how ``current`` begins."""
+    """Returns the completions for ``current``, after ``words``; without regard to how ``current`` begins."""
     words = list(words[1:] if words[:1] == ["help"] else words)
     app, command, rest = program, Command(_bare, program.name), []
     while words:

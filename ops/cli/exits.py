@@ -32,7 +32,7 @@ CONDITION: Final = 4
 """A condition was not met, or the lock was not obtained."""
 UNAVAILABLE: Final = 5
 UNKNOWN: Final = 6
-"""The time limit passed or the answer was lost, so the outcome is unknown."""
+"""The timeout expired or the answer was lost, so the outcome is unknown."""
 DENIED: Final = 7
 LOST: Final = 8
 """The session was lost while a command ran."""

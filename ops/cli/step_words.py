@@ -22,7 +22,7 @@ _WORD: Final = re.compile(
 _QUOTED: Final = re.compile(r"""\\(.) | '([^']*)' | "([^"\\]*(?:\\.[^"\\]*)*)" """, re.S | re.X)
 """A part of such a word that is escaped, in single quotes, or in double quotes."""
 _BEFORE_JSON: Final = re.compile(r"""(?: [^ \t\r\n'"\\={\[]+ = )? (?= [{\[] )""", re.X)
-"""What a word has before an object or a list: nothing, or something like ``--option=``."""
+"""The text that may precede an object or a list in a word: nothing, or something like ``--option=``."""
 _DECODER: Final = json.JSONDecoder(parse_int=str)
 """It only finds where JSON ends, so it converts no long numbers."""
 

@@ -212,7 +212,7 @@ def show_bytes(count: float) -> str:
 
 
 def show_rate(rate: float | None) -> str:
-    """What happens each second: ``0.5``, ``2 310``; ``-`` if that is unknown."""
+    """Formats a rate per second: ``0.5``, ``2 310``; ``-`` if that is unknown."""
     return "-" if rate is None else f"{rate:,.0f}".replace(",", " ") if rate >= 10 else f"{rate:g}"
 
 

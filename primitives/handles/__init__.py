@@ -1,1 +1,1 @@
-"""What handles share. It runs in the client."""
+"""Code that handles share. It runs in the client."""

@@ -1,4 +1,4 @@
-"""What handles and ports know of transactions.
+"""The hooks by which handles and ports take part in transactions.
 
 A transaction runs the ordinary methods of handles, each up to its first request. Meanwhile the port sends
 nothing, and passes the request to the step that is being gathered. A method that would need a second command

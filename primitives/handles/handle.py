@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ReadLevel:
-    """How fresh the answer to a read must be. The default is :data:`LINEARIZABLE`.
+    """The consistency level of a read: how fresh its answer must be. The default is :data:`LINEARIZABLE`.
 
     At every level, a client never reads state older than what it has already seen, whichever replica answers.
     """
@@ -145,7 +145,8 @@ class Lease(Protocol):
 
 
 class ClientPort(Protocol):
-    """What a handle needs of a client. Calls on one reference take effect in the order they were started.
+    """The interface through which a handle uses its client. Calls on one reference take effect in the order
+    they were started.
 
     A call without an outcome raises an error of ``primitives.errors``. While the session lives, the client
     sends a command again until it is answered, and the command takes effect exactly once.
@@ -174,7 +175,7 @@ class ClientPort(Protocol):
         ``deferred``: the answer grants something and may come later. It is returned only while the lease that
         the grant depends on is valid; otherwise SessionLost is raised. Call :meth:`lease` before the next
         await to get that lease. If the caller is cancelled, the client withdraws the request, even if it was
-        granted. That delays the cancellation by at most a second, then it goes on in the background.
+        granted. That delays the cancellation by at most a second, then it continues in the background.
 
         ``carry_on``: if the caller is cancelled, a command that has started is completed in the background.
         """
@@ -197,7 +198,7 @@ class ClientPort(Protocol):
 
     async def delete(self, ref: Reference) -> bool:
         """Deletes the primitive and returns whether this call did it. If the caller is cancelled, the
-        deletion goes on in the background."""
+        deletion continues in the background."""
 
     async def position(self, ref: Reference) -> Position | None:
         """A position that covers all this client has seen of the primitive; None if it does not exist."""
@@ -288,7 +289,7 @@ class Handle(Taking):
         name = check_full_name(name)
         if SEPARATOR in name:
             if partitions:
-                raise ValueError(f"primitives that lie together have no partitions, not {partitions}")
+                raise ValueError(f"co-located primitives have no partitions, not {partitions}")
             partitions = 0
         self._ref = Reference(check_namespace(namespace), name, self.TYPE, partitions, config)
 
@@ -299,7 +300,7 @@ class Handle(Taking):
 
     @property
     def together(self) -> str | None:
-        """The key of the primitives that it lies together with, or None."""
+        """The key under which it is co-located with other primitives, or None."""
         return split_name(self._ref.name)[0]
 
     @property
@@ -321,7 +322,7 @@ class Handle(Taking):
 
         Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
         a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
-        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        are deleted one after the other. If the call is cancelled, the deletion continues in the background.
         Raises TypeMismatch if the name has another type."""
         not_in_transactions(self._port, "it removes the name: use clear(), or delete it afterwards")
         return await self._port.delete(self._ref)

@@ -143,8 +143,8 @@ class Held(Taking):
     async def release(self) -> bool:
         """Releases it and waits for the cluster. Returns False if it was already lost or released.
 
-        If the call is cancelled, the release goes on in the background. In a block, the rest of the block is
-        no longer cancelled when the lease is lost.
+        If the call is cancelled, the release continues in the background. In a block, the rest of the block
+        is no longer cancelled when the lease is lost.
         """
         if self._lease.is_deleted and not self._released and self._port.gathering.step is None:
             await self._release_deleted()
@@ -217,7 +217,7 @@ class Held(Taking):
 
     async def _send_release(self) -> Answer:
         """Sends the command that releases it. The answer's code is OK if it was held. If the call is
-        cancelled, the command goes on in the background."""
+        cancelled, the command continues in the background."""
         raise NotImplementedError
 
     def _release_lease(self) -> None:

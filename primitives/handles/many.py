@@ -123,7 +123,8 @@ class Merge(Generic[T]):
     """Iterates over the rows of all partitions in one order, that of their keys, or backwards.
 
     The query ``op`` answers a page of a partition in that order, for ``[after, rows, descending]``. The first
-    pages are read concurrently, and each later one when the former is used up. Otherwise like :class:`Walk`.
+    pages are read concurrently, and each later one when the previous one is used up. Otherwise like
+    :class:`Walk`.
     """
 
     __slots__ = ("_descending", "_heads", "_left", "_made", "_op", "_pages", "_port", "_read", "_ref",

@@ -21,7 +21,7 @@ class Codec:
         self.encode_normal: Callable[[Any], bytes] = encode_given
         """Like ``encode``, for a primitive that keeps only one of several equal values."""
         self.read: Callable[[bytes], Any] = read_value
-        """Returns an ``Unreadable`` for bytes that are no value of this handle."""
+        """Returns an ``Unreadable`` for bytes that are not a valid value of this handle."""
 
     def has_forms(self, value: Any) -> bool:
         """Returns whether an equal value may be stored with other bytes."""

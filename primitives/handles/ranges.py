@@ -61,7 +61,7 @@ class Bounds:
 
     @classmethod
     def chosen(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
-        """Those of a range, or of a prefix. Raises ValueError if both are given."""
+        """Returns the bounds of a range, or of a prefix. Raises ValueError if both are given."""
         if prefix is None:
             return cls.between(start, end)
         if start is not None or end is not None:
@@ -70,7 +70,7 @@ class Bounds:
 
     @classmethod
     def to_remove(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
-        """Those of a range, or of a prefix. Raises ValueError if nothing is given."""
+        """Returns the bounds of a range, or of a prefix. Raises ValueError if nothing is given."""
         if start is None and end is None and prefix is None:
             raise ValueError("name a range or a prefix; clear() removes everything")
         if prefix in _EMPTY or (start in _EMPTY and end is None):
@@ -86,12 +86,12 @@ class Bounds:
         return cls(data, stem[:-1] + bytes((stem[-1] + 1,)))
 
     @classmethod
-    def beside(cls, key: Key, *, below: bool, itself: bool) -> Bounds:
+    def beside(cls, key: Key, *, below: bool, inclusive: bool) -> Bounds:
         """The keys below or above ``key``, or also the key itself."""
         data = encode_key(key)
         if below:
-            return cls(b"", _behind(data) if itself else data)
-        return cls(data if itself else _behind(data), b"")
+            return cls(b"", _behind(data) if inclusive else data)
+        return cls(data if inclusive else _behind(data), b"")
 
 
 def _behind(key: bytes) -> bytes:

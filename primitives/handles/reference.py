@@ -1,4 +1,4 @@
-"""What a handle and its client know about a primitive."""
+"""The reference to a primitive, which a handle and its client share."""
 
 from __future__ import annotations
 

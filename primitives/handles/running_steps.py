@@ -88,7 +88,7 @@ class RunningStep:
         self._failure: Exception | None = None
         """Why the transaction has not taken effect, once that is known."""
         self.asked: Pause | None = None
-        """What the method waits for; None before it has begun, and when it has ended."""
+        """The request that the method waits for; None before it has begun, and when it has ended."""
         self.part: Part | None = None
         """Its call in the transaction."""
         self.has_more = False
@@ -219,7 +219,7 @@ def running_steps(port: ClientPort, given: Sequence[Any]) -> list[RunningStep]:
     for running in steps[1:]:
         if _place(running.ref) != _place(steps[0].ref):
             raise running.refusal(
-                f"it does not lie together with {shown_name(steps[0].ref.name)}: open both by "
+                f"it is not co-located with {shown_name(steps[0].ref.name)}: open both by "
                 "client.together(key) or with --together KEY, with the same key and namespace"
             )
     return steps
@@ -292,5 +292,5 @@ def waiting(steps: list[RunningStep]) -> list[RunningStep]:
 
 
 def results(steps: list[RunningStep]) -> tuple[Any, ...]:
-    """What the methods have returned or raised."""
+    """The results or errors of the methods."""
     return tuple([running.result if running.error is None else running.error for running in steps])

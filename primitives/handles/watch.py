@@ -79,7 +79,7 @@ class StreamEvent(NamedTuple):
 
 class WatchPort(Protocol):
     """The events of one primitive, all partitions merged: each event once, those of one partition in order.
-    It continues by itself after lost connections and changes of leaders.
+    It resumes automatically after lost connections and leader changes.
 
     When the watch ends, ``pop`` and ``next`` first return the remaining events and then raise the reason. For
     one task.

@@ -36,7 +36,7 @@ class Watch(Generic[V]):
     """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
 
     Each change comes exactly once, and the changes of one partition in the order in which they happened. The
-    watch continues by itself after lost connections, changes of leaders and restarts of nodes. When a call of
+    watch resumes automatically after lost connections, leader changes and node restarts. When a call of
     the same client returns, everything that it did or saw is already in the watch's buffer.
 
     Iterating waits for the next event. After the last event it raises the reason why the watch ended:

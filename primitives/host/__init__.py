@@ -1,1 +1,1 @@
-"""What runs the state machines of a group: sessions, deduplication, tables, timers and history."""
+"""Runs the state machines of a group: sessions, deduplication, tables, timers and history."""

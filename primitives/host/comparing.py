@@ -81,12 +81,12 @@ class Comparing:
         self._row = _NEW
         """The row of the machine that is executed."""
         self.due: Final[list[Compare]] = []
-        """What this replica wants logged. The digest of its own has no name yet. A single one is for the
+        """The records that this replica wants logged. Its own digest has no name yet. A single one is for the
         group's leader only. Not replicated, like the rest."""
         self.stopped: Final[dict[Target, Stopped]] = {}
         """The stopped machines that this replica has met since it was opened."""
         self.news: Final[list[Stopped]] = []
-        """Those that the node's log does not have yet."""
+        """The ones that the node's log does not have yet."""
         self.failures: Final[list[str]] = []
         """Errors of methods for which no client waits, until the node logs them."""
 

@@ -401,7 +401,7 @@ class HostContext(CatalogContext):
         self, key: tuple[int, PrimitiveId, int], machine: Machine, config: bytes,
         remains: Sequence[bytes] = (),
     ) -> None:
-        """Creates a partition, and calls its state machine's ``opened`` and, for what is left of former ones,
+        """Creates a partition, and calls its state machine's ``opened`` and, for the remains of deleted ones,
         ``inherit``."""
         with self._inside(self._instances.open(key, machine, config)):
             machine.opened(self)

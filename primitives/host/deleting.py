@@ -223,7 +223,6 @@ class Deleting:
         return None
 
     def _history(self, key: Target, target: bytes, cursor: bytes) -> bytes | None:
-        """Removes the partition's events."""
         history = self._histories.of(key, target)
         event_ids = [event_id for event_id, _ in islice(history.table.appended(cursor), self._rows_max)]
         self._histories.drop(history, (), event_ids, {})

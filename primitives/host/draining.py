@@ -5,11 +5,11 @@ something is held: it *drains*. Its state machine grants nothing more, and accep
 entry that ends the last hold deletes the partition.
 
 A client that holds something for a while sends ATTEND, whose reply is deferred until the deletion begins. It
-sends LET_GO when its program has released the grants, or their promised time is over. Former clients send
+sends LET_GO when its program has released the grants, or their promised time is over. Older clients send
 neither, and hold on until they release, or delete the primitive themselves.
 
 The caller of a deletion waits if the primitive has contents. The partitions of a map do not know that caller,
-and a former client would wait for itself for ever. So such a deletion waits for a former client at most
+and an older client would wait for itself for ever. So such a deletion waits for an older client at most
 ``TIMEOUTS_WAITED`` of its session timeouts. It waits for any other holder until that lets go.
 """
 
@@ -90,7 +90,7 @@ class Draining:
             self._arm(after_ms, OF_TARGET.pack(HostTimer.DRAIN, _LIMIT, target))
 
     def _evict(self, instance: Instance) -> bool:
-        """Ends a slice of the first holder's holds if it is a former client whose time is over. Returns
+        """Ends a slice of the first holder's holds if it is an older client whose time is over. Returns
         whether it did."""
         number = self._keeper(instance)
         session = None if number is None else self._sessions.in_slot(instance.key[0], number)

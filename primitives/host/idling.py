@@ -89,7 +89,7 @@ class Idling:
             context.timers.arm(context.log_time_ms, HOST_TARGET, drop_payload(instance.target))
 
     def begin_survey(self) -> None:
-        """Starts to give the primitives of former levels their timers."""
+        """Starts to give the primitives of lower feature levels their timers."""
         context = self._execution.context
         self._tables.begin()
         if next(context.group_names().scan(), None) is not None:

@@ -1,4 +1,4 @@
-"""The level at which a group applies an entry of its log.
+"""The feature level at which a group applies an entry of its log.
 
 The cluster's level is in group 0, and nodes learn of a new one at different times. So from level 5 on, each
 entry carries the level at which its leader logged it, and a group keeps the highest one that it has
@@ -17,7 +17,7 @@ from quorate.primitives.levels import LEVEL, LEVEL_OF_ENTRIES
 
 
 class Levels:
-    """What a node knows of the cluster's level. Its groups share it."""
+    """A node's view of the cluster's feature level. Its groups share it."""
 
     __slots__ = ("_is_raised", "cluster", "former", "is_final")
 

@@ -35,7 +35,7 @@ _TABLE_BYTES: Final = 420
 _GENERATION_BYTES: Final = 200
 """A table's dict of clean rows."""
 _CLEAN_ROW_BYTES: Final = 20
-"""What a clean row takes besides ``ROW_OVERHEAD_BYTES``."""
+"""The memory that a clean row takes besides ``ROW_OVERHEAD_BYTES``."""
 _GAP_BYTES: Final = 150
 _ROWS_DIVISOR: Final = 8
 """The clean rows of one group may take this part of a shared budget (1/8). More would take long to drop."""
@@ -92,7 +92,7 @@ class CacheBudget:
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max: Final = bytes_max
         self.bytes = 0
-        """What they take. A group that is closed counts until the owner adds them up again."""
+        """The memory that they take. A group that is closed counts until the owner adds them up again."""
 
 
 class Tables:
@@ -378,7 +378,7 @@ class BufferedTable(machine.Table):
         self._gap_below = (b"", b"")
         """The same for reversed scans, which start below the same key each time."""
         self._gap_bytes = 0
-        """What is counted for these two."""
+        """The memory that is counted for these two."""
 
     def get(self, key: bytes) -> bytes | None:
         """The row's value, or None."""

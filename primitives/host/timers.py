@@ -79,7 +79,6 @@ class Timers:
         return handle
 
     def _note(self, handle: bytes) -> None:
-        """Notes a new timer."""
         if handle < self._from:
             self._from = handle
         if self._known and (self._first is None or handle < self._first):

@@ -140,7 +140,6 @@ def _bind(ctx: Context, at: bytes) -> None:
 
 
 def _unbind(ctx: Context, at: bytes, row: bytes) -> None:
-    """Undoes :func:`_bind`."""
     session = _session(row)
     _count(ctx, at, session, -1)
     ctx.table(BOUND).delete(U64.pack(session) + at)

@@ -68,7 +68,7 @@ class Table(TableView):
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class View(ABC):
-    """What a query may read: the applied state. Do not set its attributes."""
+    """The context of a query, which reads the applied state. Do not set its attributes."""
 
     __slots__ = ("level", "log_time_ms", "revision")
 
@@ -122,7 +122,7 @@ class View(ABC):
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Context(View):
-    """What a command, a timer or the end of a session may do. If it fails, all its changes are undone."""
+    """The context of a command, a timer or the end of a session. If it fails, all its changes are undone."""
 
     __slots__ = ("sequence", "served_ms", "session")
 
@@ -208,7 +208,7 @@ class Context(View):
 
 
 class CatalogContext(Context):
-    """What the catalog may do beyond other state machines."""
+    """The catalog's context, which can do more than that of other state machines."""
 
     __slots__ = ()
 
@@ -232,7 +232,7 @@ class CatalogContext(Context):
     @abstractmethod
     def open(self, type: int, config: bytes, remains: Sequence[bytes] = ()) -> None:
         """Opens partition 0 of the primitive that this command creates, in this slot. ``remains``: what
-        former ones have left, see :meth:`Machine.inherit`. Raises ValueError for an unknown type."""
+        deleted ones have left, see :meth:`Machine.inherit`. Raises ValueError for an unknown type."""
 
     @abstractmethod
     def holds_only(self, type: int) -> bool:
@@ -268,7 +268,7 @@ class Machine:
     NAME: ClassVar[str]
     """The type's name, as in ``client.map``."""
     OPERATIONS: ClassVar[Operations] = Operations({}, {})
-    """What clients may ask; a leader refuses everything else."""
+    """The operations that clients may send; a leader refuses everything else."""
     KEEPS_HISTORY: ClassVar[bool] = False
     """Whether events stay in the history until the state machine calls :meth:`Context.forget`."""
     IS_COMPARED: ClassVar[bool] = False
@@ -292,8 +292,8 @@ class Machine:
         return "", 0
 
     def claims(self, view: View) -> Iterator[Claim]:
-        """What live sessions hold here, and then those that wait, in their order. Nothing for types without
-        locks or the like."""
+        """Lists the holds of live sessions, and then the calls that wait, in their order. Nothing for types
+        without locks or the like."""
         return iter(())
 
     def keeper(self, view: View) -> int | None:
@@ -318,12 +318,12 @@ class Machine:
         """Called when a partition is created."""
 
     def remains(self, view: View) -> bytes:
-        """What a pinned primitive that is being deleted leaves to later ones of its name and type. Most leave
-        nothing."""
+        """Returns the state that a pinned primitive that is being deleted leaves to later ones of its name
+        and type. Most leave nothing."""
         return b""
 
     def inherit(self, ctx: Context, remains: bytes) -> None:
-        """Called after :meth:`opened` with what a former primitive has left."""
+        """Called after :meth:`opened` with the state that a deleted primitive has left."""
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes a command."""

@@ -1,4 +1,4 @@
-"""What sorted maps and sorted sets add to the state machines of maps and sets.
+"""The operations that sorted maps and sorted sets add to the state machines of maps and sets.
 
 Both keep their entries as ``entries`` does, in the order of their keys. So a partition finds the first or
 last entry of a range without looking at the others.

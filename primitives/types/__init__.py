@@ -4,7 +4,7 @@
 - ``handle.py`` and ``handle_*.py`` run in the client
 - ``wire.py``, if there is one, has formats that both sides use
 
-To add an operation to the type ``NAME`` (``git grep -i set_ttl`` shows how one was added to maps):
+To add an operation to the type ``NAME`` (``git grep -i set_ttl`` finds an example in maps):
 
 1. ``primitives/levels.py``: name its feature level. Use the number of ``LEVEL``, or raise that first if a
    release has it (``tests/compat/former.py``). A query needs no feature level, since it is not logged.

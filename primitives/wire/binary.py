@@ -1,6 +1,6 @@
 """Reads unsigned big-endian numbers from bytes, for the decoders that every call goes through.
 
-Compiled, these functions are a few instructions of the processor, where a struct makes a tuple and an object
+Compiled, these functions are a few CPU instructions, where a struct makes a tuple and an object
 for each field. Interpreted, single bytes are slower than a struct, so they use one.
 
 The caller checks the length first: beyond the end they raise ``IndexError`` or ``struct.error``.

@@ -1,4 +1,4 @@
-"""What sessions hold of a primitive, and what they wait for, so that operators can see who blocks whom."""
+"""The holders of a primitive and the sessions that wait for it, so that operators can see who blocks whom."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class Claim(NamedTuple):
     waits: bool
     """Whether it waits."""
     what: str = ""
-    """What it holds or wants, in words; empty if there is only one thing."""
+    """The thing that it holds or wants, in words; empty if there is only one thing."""
     key: bytes = b""
     """The encoded key of the map whose lock this is."""
     number: int = 0

@@ -26,7 +26,7 @@ BODY_BYTES_MAX: Final = CLIENT_FRAME_BYTES_MAX - 2 * ARGUMENT_BYTES_MAX
 NODE_FRAME_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 """A node's frames may be larger: an event may carry a value and the one that it replaced."""
 SHARED_FRAME_BYTES_MAX: Final = VALUE_BYTES_MAX + ENVELOPE_BYTES_MAX
-"""Requests or answers that share a frame have at most this, since former releases accept no more."""
+"""Requests or answers that share a frame have at most this, since older releases accept no more."""
 PEER_FRAME_BYTES_MAX: Final = 8 << 20
 UNAUTHENTICATED_FRAME_BYTES_MAX: Final = 4 * 1024
 KEEPALIVE_LEASES_MAX: Final = 1000

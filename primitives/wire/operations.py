@@ -249,7 +249,7 @@ class Body:
 
 
 class Space:
-    """What a command does to the free space of a disk, and to a quota of keys or bytes. Each command says it.
+    """The effect of a command on free disk space, and on quotas of keys or bytes. Each command declares it.
     """
 
     UNSAID: Final = 0
@@ -280,9 +280,9 @@ class Operation:
     ``docs/reference/operations.generated.md``.
     """
 
-    __slots__ = ("_flags_at", "_former", "_lengths_at", "_related", "_shortest", "answer", "arguments",
-                 "body", "body_bytes_max", "by_holder", "compares", "counts", "deferred", "doc", "each",
-                 "key_at", "key_step", "later_level", "least", "level", "most", "name", "optional",
+    __slots__ = ("_flags_at", "_lengths_at", "_original_count", "_related", "_shortest", "answer",
+                 "arguments", "body", "body_bytes_max", "by_holder", "compares", "counts", "deferred", "doc",
+                 "each", "key_at", "key_step", "later_level", "least", "level", "most", "name", "optional",
                  "replaces", "space")
 
     def __init__(
@@ -294,11 +294,11 @@ class Operation:
     ) -> None:
         self.doc: Final = doc
         self.answer: Final = answer
-        self._former: Final = len(arguments)
+        self._original_count: Final = len(arguments)
         """The number of arguments without those that were added later."""
         self._shortest: Final = len(arguments) - optional
         arguments += later
-        self.counts: Final = tuple(sorted({self._shortest, self._former, len(arguments)}))
+        self.counts: Final = tuple(sorted({self._shortest, self._original_count, len(arguments)}))
         """How many arguments may be given, besides those that are repeated."""
         self.name: Final = name
         self.arguments: Final = arguments
@@ -341,7 +341,7 @@ class Operation:
         """Returns the lowest level at which a command with these arguments may be logged. The arguments may
         be invalid."""
         if self.later_level > self.level:
-            if not self.each and len(args) > self._former:
+            if not self.each and len(args) > self._original_count:
                 return self.later_level
             if 0 <= self._flags_at < len(args):
                 flags, described = args[self._flags_at], self.arguments[self._flags_at]
@@ -354,7 +354,7 @@ class Operation:
         arguments and body match the description."""
         arguments, count = self.arguments, len(args)
         first = len(arguments)
-        if count != first and count != self._shortest and count != self._former:
+        if count != first and count != self._shortest and count != self._original_count:
             if count < first or not self.each:
                 raise self._wrong_count(count)
         elif count < first:
@@ -447,8 +447,8 @@ class Operation:
     def _wrong_count(self, count: int) -> Refused:
         names = [argument.name for argument in self.arguments]
         if self.optional:
-            left_out = names[self._shortest : self._former]
-            names[self._shortest : self._former] = [f"[{', '.join(left_out)}]"]
+            left_out = names[self._shortest : self._original_count]
+            names[self._shortest : self._original_count] = [f"[{', '.join(left_out)}]"]
         if self.each:
             names += [*(argument.name for argument in self.each), "…"]
         return Refused(Code.BAD_REQUEST, f"{count} arguments; expected {', '.join(names) or 'none'}")
@@ -459,7 +459,7 @@ def _wrong(argument: Argument, item: Any) -> Refused:
 
 
 class Operations:
-    """What clients may ask of a type, by operation number, and how it may be created.
+    """The operations of a type by number, and how it may be created.
 
     ``partitioned``: it may have partitions; otherwise all of it is in one group. ``has_capacity``: its
     configuration may be a capacity, as u64 from 1. ``has_class``: its configuration is the name of a state

@@ -23,9 +23,9 @@ NUMBER_BITS: Final = 16
 WHOLE: Final = (1 << NUMBER_BITS) - 1
 """The event number that stands for all events of a revision."""
 REVISION_GAP: Final = 1 << 22
-"""How far a group's revision is ahead of the former group's when it takes over slots. A client that does not
-know of the move yet may take a position by a later revision of the former group, which must not skip events
-of the new one; see ``GroupSession.seen_in``."""
+"""How far a group's revision is ahead of the previous group's when it takes over slots. A client that does
+not know of the move yet may take a position by a later revision of the previous group, which must not skip
+events of the new one; see ``GroupSession.seen_in``."""
 
 _FORMAT: Final = 1
 _HEADER: Final = struct.Struct(">B16sHQH")

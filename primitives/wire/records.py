@@ -361,7 +361,7 @@ class MoveState:
 
 
 class MoveProgress(NamedTuple):
-    """What the target group knows of a move."""
+    """The state of a move in its target group."""
 
     state: int
     """One of :class:`MoveState`."""

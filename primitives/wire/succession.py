@@ -1,7 +1,7 @@
 """Which cluster succeeds which, by their ids of 16 bytes.
 
 A cluster that was restored from a backup, or made of one survivor, gets a new id, since it may lack what the
-former cluster has acknowledged.
+previous cluster has acknowledged.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ FAMILY_BYTES: Final = 8
 """These bytes stay. The others count up, modulo 2**64."""
 
 
-def is_successor(cluster_id: bytes, former: bytes) -> bool:
+def is_successor(cluster_id: bytes, previous: bytes) -> bool:
     """Whether a cluster succeeds another one, perhaps with others in between."""
-    if cluster_id[:FAMILY_BYTES] != former[:FAMILY_BYTES]:
+    if cluster_id[:FAMILY_BYTES] != previous[:FAMILY_BYTES]:
         return False
-    step = int.from_bytes(cluster_id[FAMILY_BYTES:], "big") - int.from_bytes(former[FAMILY_BYTES:], "big")
+    step = int.from_bytes(cluster_id[FAMILY_BYTES:], "big") - int.from_bytes(previous[FAMILY_BYTES:], "big")
     return 0 < step % (1 << 64) < 1 << 63

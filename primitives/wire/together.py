@@ -1,4 +1,4 @@
-"""Names that lie together: the primitives of one key share a slot, so a transaction can change them all.
+"""Co-located names: the primitives of one key share a slot, so a transaction can change them all.
 
 The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. No other name
 has a control character, so no name from before level 7 is taken for one.
@@ -15,7 +15,7 @@ from quorate.primitives.wire.limits import NAME_BYTES_MAX
 SEPARATOR: Final = "\x1f"
 """ASCII's unit separator."""
 KEY: Final = "key of names that lie together"
-"""What messages call the key."""
+"""The key's name in messages."""
 
 
 def full_name(key: str | None, name: str) -> str:

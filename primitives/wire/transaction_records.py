@@ -33,7 +33,7 @@ _OUTCOME: Final = struct.Struct(">QBI")
 
 
 class PartKind:
-    """What a call of a transaction is. Never renumber."""
+    """The kinds of calls in a transaction. Never renumber."""
 
     COMMAND: Final = 0
     QUERY: Final = 1
@@ -54,7 +54,7 @@ class Part(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What a call of a transaction that took effect has answered."""
+    """The answer of one call in a transaction that took effect."""
 
     granted_by: int
     """For a call of the kind ``GRANT``: :attr:`Part.created`. Otherwise 0."""

@@ -1,7 +1,7 @@
 """Stands for stored bytes that cannot be decoded.
 
-Nodes do not look into values, so a client in another language may store bytes that are no value. One such
-entry must not keep clients from reading the others.
+Nodes do not look into values, so a client in another language may store bytes that are not a valid value. One
+such entry must not keep clients from reading the others.
 """
 
 from __future__ import annotations

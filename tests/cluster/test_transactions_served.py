@@ -173,6 +173,6 @@ def test_the_command_line_changes_all_or_nothing(run) -> None:
         assert code == 2 and text in errors, wrong
     assert run(*shop, "counter", "get", "stock")[:2] == (0, "-1\n")
     code, _, errors = run("transact", *sell)
-    assert code == 2 and "does not lie together" in errors
+    assert code == 2 and "is not co-located" in errors
     assert "'stock' of 'shop of shells'" in run("primitive", "ls", *shop)[1]
     assert run("counter", "get", "stock", "--together", "")[0] == 2

@@ -33,8 +33,8 @@ async def until_ended(
     common: CommonOptions, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
     count: int | None,
 ) -> int:
-    """Calls ``take`` with each row until ``count`` rows, a signal, the time limit or the end of ``rows``.
-    Returns the exit code: the time limit is an error only if ``count`` rows were expected."""
+    """Calls ``take`` with each row until ``count`` rows, a signal, the timeout or the end of ``rows``.
+    Returns the exit code: the timeout is an error only if ``count`` rows were expected."""
     ended: list[int] = []
     left = math.inf if count is None else count
     async with trio.open_nursery() as nursery:
@@ -92,7 +92,7 @@ def declare_watch(
     has_paths: bool = False,
 ) -> None:
     """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
-    ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the former values without
+    ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the previous values without
     ``--previous``."""
     opens: Any = handle_class(commands.type)
     has_previous = "previous" in signature(opens.watch).parameters
@@ -109,9 +109,9 @@ def declare_watch(
         chosen = {"key": key, "prefix": prefix} if keyed else {"path": path} if has_paths else {}
         listing = {"initial": initial} if listed else {}
         previous = previous or always_previous
-        former = {"previous": previous} if has_previous else {}
+        replaced = {"previous": previous} if has_previous else {}
         after = {"revision": revision} if has_revisions else {}
-        opened = handle.watch(position=position, **after, **former, **chosen, **listing)
+        opened = handle.watch(position=position, **after, **replaced, **chosen, **listing)
         return await _watch(opened, common, count, previous=previous)
 
     missing = [name for name, has in (

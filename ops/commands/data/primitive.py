@@ -37,7 +37,7 @@ async def ls(
 ) -> int:
     """List primitives by name, with their types and partitions.
 
-    The name of one that lies together with others is shown with their key. --together lists only these.
+    The name of a co-located one is shown with their key. --together lists only these.
 
     Parameters
     ----------
@@ -105,12 +105,12 @@ async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         ask = partial(administer, client)
         claims = await claims_to(ask, ids, description, len(description["partitions"]))
         clients = await clients_of(client, ids, {claim["session"] for claim in claims})
-    nobody = {"name": None, "host": None, "user": None}
+    unknown = {"name": None, "host": None, "user": None}
     write_rows(common.write, _HOLDERS, [
         {
             "state": "waits" if claim["waits"] else "holds", "session": claim["session"],
             "what": claim["what"] or None, "key": claim["key"] or None,
-            **{part: text or None for part, text in clients.get(claim["session"], nobody).items()},
+            **{part: text or None for part, text in clients.get(claim["session"], unknown).items()},
         } for claim in claims
     ])
     return DONE

@@ -44,9 +44,9 @@ async def transact(
     Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
 
     A step is a command of a type that does not wait, as one argument, without `quorate`. @FILE reads steps
-    from a file, one in each line, and - reads them from standard input. All primitives lie together under the
-    key of --together, or all steps use one primitive without partitions. The command prints a row for each
-    step. Exit code 4: a step did not meet its condition, and none took effect.
+    from a file, one in each line, and - reads them from standard input. All primitives are co-located under
+    the key of --together, or all steps use one primitive without partitions. The command prints a row for
+    each step. Exit code 4: a step did not meet its condition, and none took effect.
 
     Parameters
     ----------
@@ -134,7 +134,7 @@ def _step(typed: _Typed, parsed: Parsed, handle: Handle) -> Step[Outcome]:
 
 
 def _row(text: str, outcome: Outcome | Exception) -> Row:
-    """What a step prints, and in JSON its whole answer."""
+    """Returns a step's output, and in JSON its whole answer."""
     if isinstance(outcome, Exception):
         return {"step": text, "prints": None, "error": one_line(outcome)}
     if isinstance(outcome, Answer):

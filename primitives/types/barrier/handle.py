@@ -62,11 +62,12 @@ class Round(Held):
 
 
 class Barrier(Handle):
-    """A place where a number of parties wait for each other. Any call is a party, also several of one client.
+    """A barrier at which a fixed number of parties wait for each other. Each call is a party, even if several
+    come from one client.
 
     :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
     :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
-    goes on.
+    continues.
 
     ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
     give the same number or none.
@@ -122,8 +123,8 @@ class Barrier(Handle):
     async def enter(self) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, but BrokenBarrier. A
-        cancelled call leaves no party behind, which may take up to a second.
+        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, except BrokenBarrier.
+        A cancelled call leaves no party behind, which may take up to a second.
         """
         answer = await self._port.command(self._ref, Op.ENTER, [], deferred=True)
         lease = self._port.lease(self._ref)

@@ -13,8 +13,8 @@ class Counter(Handle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. Arguments must be ints of 64
-    bits; anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the
-    handle's level.
+    bits; anything else raises TypeError. ``read`` sets the consistency level of a read; the default is the
+    handle's.
 
     <!-- runnable -->
     ```python

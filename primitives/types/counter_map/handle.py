@@ -54,8 +54,8 @@ class CounterMap(KeyedHandle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. Numbers must be ints of 64 bits;
-    anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the handle's
-    level.
+    anything else raises TypeError. ``read`` sets the consistency level of a read; the default is the
+    handle's.
 
     <!-- runnable -->
     ```python
@@ -106,7 +106,7 @@ class CounterMap(KeyedHandle):
 
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, int]:
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
-        partition is read at one moment."""
+        partition is read atomically."""
         names = list(dict.fromkeys(several(keys, "get_many", "keys")))
         encoded = [encode_key(name) for name in names]
         numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
@@ -202,12 +202,12 @@ class CounterMap(KeyedHandle):
         return sum(await everywhere(self._port, self._ref, sweep))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the number of entries. Each partition is counted at its own moment."""
+        """Returns the number of entries. The partitions are counted separately, not atomically."""
         return await self._sum(QueryOp.SIZE, read)
 
     async def total(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-        moment."""
+        """Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
+        not atomically."""
         return await self._sum(QueryOp.TOTAL, read)
 
     async def _sum(self, op: int, read: ReadLevel | None) -> int:
@@ -219,14 +219,14 @@ class CounterMap(KeyedHandle):
         return sum([int.from_bytes(result, "big", signed=True) for result in found])
 
     async def clear(self) -> None:
-        """Removes all entries. Each partition is cleared at its own moment."""
+        """Removes all entries. The partitions are cleared separately, not atomically."""
         await everywhere(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, int]]:
         """Iterates over keys and numbers with ``async for``, in no particular order. Each page of up to 1,000
-        entries of one partition is read at one moment. An entry that exists throughout comes exactly once;
+        entries of one partition is read atomically. An entry that exists throughout comes exactly once;
         one that is added or removed meanwhile may be missing."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda key, row: (read_key(key), _row(key, row)[0]),
@@ -239,7 +239,7 @@ class CounterMap(KeyedHandle):
         """Iterates over keys and numbers with ``async for``, the highest number first, and ends after
         ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
 
-        Each page is read at one moment. An entry whose number changes meanwhile may come twice or not at
+        Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
         all."""
         return self._ranks(limit, read, descending=True)
 

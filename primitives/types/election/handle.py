@@ -61,7 +61,8 @@ class Candidate(Generic[V]):
     session: int
     """The number of the candidate's session in the election's group."""
     data: V
-    """The data that the candidate campaigned with; a ``quorate.Unreadable`` if the bytes are no value."""
+    """The data that the candidate campaigned with; a ``quorate.Unreadable`` if the bytes are not a valid
+    value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,11 +190,11 @@ class Election(WatchedHandle, Generic[V]):
     ``async with client.election("name").campaign("node-1") as term:`` waits until this client leads, then
     runs the block. The block is cancelled if the client cannot reach the cluster for its session timeout,
     which raises SessionLost, or if another client ends the term, which raises Deposed; an error that the
-    block raises itself goes first. Leaving the block resigns. In a cancelled block that may take up to a
-    second.
+    block raises itself takes precedence. Leaving the block resigns. In a cancelled block that may take up to
+    a second.
 
     ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
-    reject lower ones: only that stops a former leader that does not know yet that it was replaced.
+    reject lower ones: only that stops a previous leader that does not know yet that it was replaced.
 
     A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
     leaders.
@@ -258,7 +259,7 @@ class Election(WatchedHandle, Generic[V]):
         return term
 
     async def resign(self) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
+        """Ends every term won through this handle, and returns whether there was one. Their blocks run on."""
         not_in_transactions(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
@@ -269,7 +270,7 @@ class Election(WatchedHandle, Generic[V]):
 
     async def leadership(self, *, read: ReadLevel | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
-        candidates and 256 KiB, each at one moment."""
+        candidates and 256 KiB, each atomically."""
         candidates: list[Candidate] = []
         after = b""
         while True:

@@ -49,7 +49,7 @@ _SIGNED: Final = struct.Struct(">q")
 
 
 class EtcdResult(NamedTuple):
-    """What a transaction did."""
+    """The result of a transaction."""
 
     revision: int
     """The revision after it."""
@@ -61,7 +61,7 @@ class EtcdResult(NamedTuple):
 
 
 class EtcdHistory(NamedTuple):
-    """Which revisions of a key space can be read."""
+    """The range of revisions of a key space that can be read."""
 
     oldest: int
     """0: all."""
@@ -84,15 +84,15 @@ class Etcd(WatchedHandle):
 
     Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
     Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
-    Texts that are given as keys and values stand for their UTF-8.
+    Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
-    a restore from a backup, and if the key space is deleted and created again, the revisions go on
+    a restore from a backup, and if the key space is deleted and created again, the revisions continue
     1,000,000,000 higher.
 
-    Programs that need no etcd have more from :class:`~quorate.Kv`. Every call waits for the
-    cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect exactly
-    once. ``read`` sets how fresh an answer must be; the default is the handle's level.
+    Programs that need no compatibility with etcd are better served by :class:`~quorate.Kv`. Every call waits
+    for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect
+    exactly once. ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -175,8 +175,7 @@ class Etcd(WatchedHandle):
     async def transact(
         self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = ()
     ) -> EtcdResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
-        moment.
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
         rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
@@ -229,7 +228,7 @@ class Etcd(WatchedHandle):
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None,
     ) -> int:
-        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
         Returns how many there were. Without an argument it removes all entries."""
         result = await self.transact([], [EtcdDelete(*_bounds(start, end, prefix))])
         removed: EtcdDeleted = result.results[0]
@@ -254,7 +253,7 @@ class Etcd(WatchedHandle):
 
     async def renew(self, lease: int) -> bool:
         """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
-        such as a change of leaders, also starts it again, up to five minutes."""
+        such as a leader change, also starts it again, up to five minutes."""
         answer = await self._port.command(self._ref, Op.RENEW, [_granted(lease)])
         return bool(_SIGNED.unpack_from(answer.result, U64.size)[0])
 
@@ -286,8 +285,8 @@ class Etcd(WatchedHandle):
     # --- History --------------------------------------------------------------------------------------
 
     async def compact(self, revision: int) -> None:
-        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
-        can begin there. Raises CommandRefused for a later revision than the present one, and Compacted if an
+        """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
+        can begin there. Raises CommandRefused for a later revision than the current one, and Compacted if an
         earlier call named this revision or a later one."""
         try:
             await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])

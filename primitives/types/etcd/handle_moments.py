@@ -179,10 +179,10 @@ def _touches(step: EtcdPut | EtcdDelete, asked: EtcdRange) -> bool:
     return isinstance(step, EtcdDelete) and is_within(asked.key, step.key, step.range_end)
 
 
-def _put(step: EtcdPut, former: EtcdEntry | None, revision: int) -> EtcdEntry:
+def _put(step: EtcdPut, previous: EtcdEntry | None, revision: int) -> EtcdEntry:
     """The entry that a step has made."""
-    if former is None:
+    if previous is None:
         return EtcdEntry(step.key, step.value, revision, revision, version=1, lease=step.lease)
-    value = former.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
-    lease = former.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
-    return EtcdEntry(step.key, value, revision, former.create_revision, former.version + 1, lease=lease)
+    value = previous.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
+    lease = previous.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
+    return EtcdEntry(step.key, value, revision, previous.create_revision, previous.version + 1, lease=lease)

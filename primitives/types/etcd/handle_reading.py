@@ -114,7 +114,7 @@ class Reading:
                 except Compacted:
                     self._is_compacted = True
             return await self._query(_KEPT[op], args, body)
-        except (Compacted, UpgradeNeeded) as error:  # Former releases keep nothing.
+        except (Compacted, UpgradeNeeded) as error:  # Older releases keep nothing.
             raise self.overtaken() from error
 
     def overtaken(self) -> Compacted:
@@ -214,7 +214,7 @@ class Pages:
         """``is_kept`` is as for :meth:`Reading.range`."""
         self._reading: Final = reading
         self._asked = asked
-        """What is left to read."""
+        """The part that is left to read."""
         self._kept = asked.revision if is_kept else 0
         self.is_done = False
         """Whether no page is left."""

@@ -13,7 +13,7 @@ from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdRange
 
 
 class EarlierSteps:
-    """What the events of one revision have changed so far."""
+    """The changes that the events of one revision have made so far."""
 
     __slots__ = ("_keys", "_overlapping", "_ranges")
 

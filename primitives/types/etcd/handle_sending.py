@@ -46,7 +46,7 @@ _RANGES_MAX: Final = 2
 
 
 class Sent(NamedTuple):
-    """What the cluster has answered."""
+    """The cluster's answer."""
 
     revision: int
     outcome: EtcdOutcome
@@ -151,7 +151,7 @@ class Sender:
         if len(body) > REQUEST_BYTES_MAX:
             raise TooLarge(f"a transaction and the keys that decide its checks have {len(body)} bytes")
         answer = await self._query(query, args, body) if is_read and self._query is not None else None
-        # A query finds no key space that nobody has written yet.
+        # A query finds no key space before its first write.
         return answer or await self._command(command, args, body)
 
     async def _judge(self, transaction: EtcdTransaction) -> tuple[int, bytes]:

@@ -133,10 +133,10 @@ class EtcdChanges:
             if event.kind in (PUT_PART, REMOVED_PART):
                 self._earlier.change(event.key, _entry(_whole(event.key, event.value)))
             is_oldest = HEAD.unpack_from(event.value)[0] == self._oldest
-            former = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
+            old = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
             self._ready.append(event._replace(
                 revision=HEAD.unpack_from(event.value)[0], kind=_KINDS.get(event.kind, event.kind),
-                value=_whole(event.key, event.value), previous=former,
+                value=_whole(event.key, event.value), previous=old,
             ))
 
     def _wants(self, key: bytes) -> bool:
@@ -167,11 +167,11 @@ class EtcdChanges:
         put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
         for entry in merge((entry for entry in listed if self._earlier.has_left(entry.key)), put):
             key = entry.key
-            former = None
+            old = None
             if self._previous and revision != self._oldest:
                 head = HEAD.pack(entry.mod_revision, entry.create_revision, entry.version, entry.lease)
-                former = _whole(key, head + entry.value)
+                old = _whole(key, head + entry.value)
             found.append(event._replace(
-                revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=former
+                revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=old
             ))
         self._ready.extend(found)

@@ -224,7 +224,7 @@ class _Transact(Operation):
 
 
 class _TransactLarge(_Transact):
-    """Below ``later_level`` it has wrong arguments: so former releases answer any body but TRANSACT's."""
+    """Below ``later_level`` it has wrong arguments: so older releases answer any body but TRANSACT's."""
 
     __slots__ = ()
 
@@ -355,7 +355,7 @@ class EtcdMachine(Machine):
         return etcd_revisions.following(etcd_revisions.present(view))
 
     def inherit(self, ctx: Context, remains: bytes) -> None:
-        """Begins behind the revisions of a former key space."""
+        """Continues above the revisions of a deleted key space."""
         etcd_revisions.begin(ctx, int(U64.unpack(remains)[0]))
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

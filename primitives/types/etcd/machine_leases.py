@@ -95,7 +95,7 @@ def ids(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _following(lease: bytes) -> bytes | None:
-    """What the rows of later leases begin with."""
+    """The first key after all rows of this lease; None for the highest id."""
     return None if lease == _LAST else (int.from_bytes(lease, "big") + 1).to_bytes(8, "big")
 
 

@@ -228,8 +228,7 @@ def timer(ctx: Context, payload: bytes) -> bool:
 
 
 def following(revision: int) -> bytes:
-    """What a key space whose last revision is ``revision`` leaves to a later one of its name: where that
-    begins."""
+    """Returns where a later key space of the same name begins, if this one ends at ``revision``."""
     return U64.pack(revision + SKIPPED)
 
 

@@ -139,7 +139,7 @@ def _check_key(key: bytes, range_end: bytes) -> None:
 
 
 class _Changed:
-    """What steps put and remove."""
+    """The keys that steps put and remove."""
 
     __slots__ = ("put", "ranges", "removed")
 
@@ -199,7 +199,7 @@ class _Plan:
         self.held: Final = held
         self.steps: Final = steps
         self.within: Final = within
-        """Those of the transactions among the steps."""
+        """The plans of the nested transactions."""
 
 
 def _plan(view: View, transaction: EtcdTransaction, passing: Passing, verdicts: Verdicts | None) -> _Plan:
@@ -335,11 +335,11 @@ class _Writing(_Reading):
         created, version = self._revision, 0
         result = b""
         if row is not None:
-            _, created, version, former = numbers_of(row)
+            _, created, version, old_lease = numbers_of(row)
             if flags & EtcdFlag.KEEP_VALUE:
                 value = value_of(ctx, row)
             if flags & EtcdFlag.KEEP_LEASE:
-                lease = former
+                lease = old_lease
             if flags & EtcdFlag.PREVIOUS:
                 result = encoded(ctx, key, row)
         elif flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE):  # An earlier step has removed it.

@@ -1,4 +1,4 @@
-"""What clients ask of etcd key spaces and what they are told, as plain values and as bytes.
+"""Requests and answers of etcd key spaces, as plain values and as bytes.
 
 All that a request says about keys is in the body of its command or query, since arguments are small. Integers
 are big-endian, and bytes have their length before them (4 bytes). ``docs/protocol.md`` has the forms.
@@ -43,7 +43,7 @@ _TRANSACTION: Final = struct.Struct(">HHH")
 _CHECK: Final = struct.Struct(">BBqI")
 _PUT: Final = struct.Struct(">BqI")
 _ONE_PUT: Final = _TRANSACTION.pack(0, 1, 0) + b"\x01\x00"
-"""What a transaction begins with that is a single put without flags. Lease, key and value follow."""
+"""The prefix of a transaction that is a single put without flags. Lease, key and value follow."""
 _PUT_REST: Final = struct.Struct(">qI")
 _PUT_KEY_AT: Final = 20
 _DELETE: Final = struct.Struct(">BI")
@@ -83,7 +83,7 @@ class Refused(Exception):
 
 
 class EtcdTarget:
-    """What a check compares."""
+    """The field that a check compares."""
 
     VERSION: Final = 0
     CREATE: Final = 1
@@ -195,7 +195,7 @@ class EtcdTransaction(NamedTuple):
 
 
 class More:
-    """What the answer to a range does not say."""
+    """Flags for the parts that the answer to a range leaves out."""
 
     FOLLOWS: Final = 1
     """Further entries follow behind the last one, or may follow."""
@@ -218,7 +218,7 @@ class EtcdPage(NamedTuple):
 
 
 class EtcdDeleted(NamedTuple):
-    """What a delete has removed."""
+    """The result of a delete."""
 
     deleted: int
     """How many entries it has removed."""
@@ -227,7 +227,7 @@ class EtcdDeleted(NamedTuple):
 
 
 class EtcdOutcome(NamedTuple):
-    """What a transaction did."""
+    """The result of a transaction."""
 
     held: bool
     """Whether all checks held."""
@@ -393,7 +393,7 @@ class _Reader:
 
 
 MALFORMED: Final = (ValueError, IndexError, struct.error)
-"""What the functions that decode requests raise, besides :class:`Refused`."""
+"""The errors of the functions that decode requests, besides :class:`Refused`."""
 
 
 def decode_transaction(data: bytes) -> EtcdTransaction:

@@ -58,7 +58,7 @@ class Member(Generic[V]):
     id: Any
     """Chosen by the client that joined."""
     metadata: V
-    """What the client said about itself, such as its address."""
+    """The data that the client gave about itself, such as its address."""
     session: int
     """The number of the client's session in the Raft group. ``quorate session ls`` shows it."""
     token: int
@@ -74,7 +74,7 @@ class Message(Generic[M]):
     number: int
     """Identifies the message. It is the same when another member gets the message later."""
     value: M
-    """What was sent."""
+    """The value that was sent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,7 +258,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
         ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
         another client is the member ``id``, the call waits until that one leaves. So a program that was
-        killed can be restarted with its id at once, and joins when its former session has ended.
+        killed can be restarted with its id at once, and joins when its previous session has ended.
 
         ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
@@ -301,7 +301,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     def members(self, *, read: ReadLevel | None = None) -> AsyncIterator[Member[V]]:
         """Iterates over the members by id, with ``async for``. Each page of up to 1,000 members and 256 KiB
-        is read at one moment."""
+        is read atomically."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda _, row: _member(self._codec, row), values=True,
             read=read or self._read,

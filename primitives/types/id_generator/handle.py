@@ -22,7 +22,7 @@ def _count(n: int, what: str) -> int:
 
 class IdGenerator(Handle):
     """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
-    is deleted, the next one of its name goes on behind them.
+    is deleted, the next one of its name continues after them.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
     waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
@@ -56,7 +56,7 @@ class IdGenerator(Handle):
         super().__init__(port, namespace, name, partitions=0, read=read)
         self._block: Final = _count(block, "block")
         self._blocks: Final[deque[range]] = deque()
-        """What is left of the blocks that were fetched."""
+        """The unused ids of the blocks that were fetched."""
         self._left = 0
         """The number of ids in them."""
         self._is_fetching = False
@@ -93,7 +93,7 @@ class IdGenerator(Handle):
         self._left += len(block)
 
     async def take(self, count: int) -> range:
-        """Returns ``count`` ids that follow one another, and are higher than those of all calls that ended
+        """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
         before, apart from blocks that clients have fetched. Always waits for the cluster."""
         n = _count(count, "count")
         answer = await self._port.command(self._ref, Op.TAKE, [n])

@@ -68,7 +68,7 @@ class IdGeneratorMachine(CheckedMachine):
         return view.view(0).get(b"") or b""
 
     def inherit(self, ctx: Context, remains: bytes) -> None:
-        """Begins behind the numbers of a former generator."""
+        """Continues above the numbers of a deleted generator."""
         if int(U64.unpack(remains)[0]) > _last(ctx):
             ctx.table(0).put(b"", remains)
 

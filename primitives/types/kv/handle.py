@@ -45,7 +45,7 @@ _ATTEMPTS_MAX: Final = 5
 
 
 class KvHistory(NamedTuple):
-    """Which earlier revisions of a key space can be read."""
+    """The range of revisions of a key space that can be read."""
 
     oldest: int
     """The oldest revision that can be read; 0: any."""
@@ -63,16 +63,16 @@ class Kv(WatchedHandle, Generic[V]):
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
     grows. Some numbers are left out. The changes of a transaction have the same revision.
 
-    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or by itself with
-    :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier revision
-    than the oldest one raises ``Compacted``, which names that one. So does a revision from before the key
-    space was created, such as one of a deleted key space of the same name.
+    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
+    with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
+    revision than the oldest one raises ``Compacted``, which names that one. So does a revision from before
+    the key space was created, such as one of a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -130,7 +130,7 @@ class Kv(WatchedHandle, Generic[V]):
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
-        that revision. Raises Unreadable if the stored bytes are no value."""
+        that revision. Raises Unreadable if the stored bytes are not a valid value."""
         entry = await self.entry(key, revision=revision, read=read)
         if entry is None:
             return default
@@ -184,8 +184,8 @@ class Kv(WatchedHandle, Generic[V]):
     async def transact(
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()
     ) -> TransactionResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
-        moment. Without checks it runs ``then``.
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
+        Without checks it runs ``then``.
 
         Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
         transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
@@ -311,7 +311,7 @@ class Kv(WatchedHandle, Generic[V]):
     async def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
     ) -> bool:
-        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment however
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically, however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
         :meth:`clear`.
 
@@ -321,7 +321,7 @@ class Kv(WatchedHandle, Generic[V]):
         return result.results[0] is True
 
     async def clear(self) -> None:
-        """Removes all entries at one moment. Earlier revisions can still be read."""
+        """Removes all entries atomically. Earlier revisions can still be read."""
         await self.transact([], [Remove()])
 
     # --- Leases ---------------------------------------------------------------------------------------
@@ -355,9 +355,9 @@ class Kv(WatchedHandle, Generic[V]):
     # --- History --------------------------------------------------------------------------------------
 
     async def compact(self, revision: int) -> None:
-        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
         can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision than
-        the present one."""
+        the current one."""
         await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
 
     async def keep_history(self, seconds: float | None) -> None:

@@ -14,7 +14,7 @@ class KvEntry(Generic[V]):
     """The value of a key, with its revisions and its lease."""
 
     value: V
-    """A ``quorate.Unreadable`` if the stored bytes are no value."""
+    """A ``quorate.Unreadable`` if the stored bytes are not a valid value."""
     revision: int
     """The revision of the change that set the value: etcd's ``mod_revision``."""
     created: int

@@ -103,14 +103,14 @@ class Lasting:
 
 class KvLease(Held):
     """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
-    at one moment, more in parts.
+    atomically, more in parts.
 
     A lease without a time to live lasts as long as this client's session, so the entries show that the
     program is alive. ``async with lease:`` runs a block and then ends the lease. If the session is lost, the
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
-    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
+    After an outage of the cluster, such as a leader change, that time starts again, up to five minutes.
     :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
     :meth:`info`. A lease can be entered once.
     """

@@ -41,7 +41,7 @@ def stored_value(shown: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class KvPage:
-    """What a :class:`Get` of a range read."""
+    """The result of a :class:`Get` of a range."""
 
     items: tuple[tuple[Key, KvEntry], ...]
     """Keys with their entries, in order."""
@@ -115,7 +115,7 @@ class Get(AnyStep):
 
 @dataclass(frozen=True, slots=True)
 class TransactionResult:
-    """What a transaction did. It is true, as in ``if result:``, if the checks held."""
+    """The result of a transaction. It is true, as in ``if result:``, if the checks held."""
 
     held: bool
     """Whether all checks held, so that the first steps ran and not the others."""

@@ -45,7 +45,7 @@ _BEHIND_TEXT: Final = bytes((encode_key("")[0] + 1,))
 
 
 def _changed(codec: Codec, data: bytes) -> Any:
-    """What an event has: the new value, or the range that was removed."""
+    """The content of an event: the new value, or the range that was removed."""
     if HEAD.unpack_from(data)[1]:  # The number of changes, from 1 on.
         return codec.read(data[HEAD.size :])
     start, end = read_range(data[HEAD.size :])

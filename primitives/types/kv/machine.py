@@ -230,7 +230,6 @@ def _objection(kind: Any, key: Any, end: Any, number: Any, length: Any, *, is_ch
 
 
 def _check(ctx: Context, step: _Step) -> bool:
-    """Returns whether a check holds."""
     row = find(ctx, step.key)
     if step.kind == Step.EQUAL:
         return row is not None and kv_versions.value_of(ctx, row) == step.value

@@ -98,7 +98,7 @@ def renew(ctx: Context, number: int) -> bool:
 
 
 def revoked(ctx: Context, *, is_whole: bool) -> bytes:
-    """What the answer to a REVOKE ends with."""
+    """The end of the answer to a REVOKE."""
     return WHOLE if is_whole and ctx.level >= LEVEL_OF_LARGE_KEY_SPACES else b""
 
 

@@ -15,7 +15,8 @@ def _checked(number: int, what: str, least: int) -> int:
 
 
 class Latch(Handle):
-    """A count that clients count down, while others wait until it is 0: "go on when all five have started".
+    """A count that clients count down, while others wait until it is 0: "continue when all five have
+    started".
 
     ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
     give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
@@ -71,7 +72,7 @@ class Latch(Handle):
         return self._first if answer is None else int(U64.unpack(answer.result)[0])
 
     async def reset(self, count: int | None = None) -> None:
-        """Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0."""
+        """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])
 
 

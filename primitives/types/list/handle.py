@@ -43,8 +43,8 @@ class List(WatchedHandle, Generic[V]):
     elements at any time, so an index that you learned earlier may now be another element's.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -130,7 +130,7 @@ class List(WatchedHandle, Generic[V]):
 
     async def pop(self, index: int = -1) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
-        whose bytes are no value is removed, too, but Unreadable is raised."""
+        whose bytes are not a valid value is removed, too, but Unreadable is raised."""
         answer = await self._port.command(self._ref, Op.REMOVE, [check_int64(index, "index")])
         if answer.code != Code.OK:
             raise self._no(index)
@@ -156,7 +156,7 @@ class List(WatchedHandle, Generic[V]):
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
 
-        Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be missed.
+        Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
         """
@@ -205,9 +205,9 @@ class List(WatchedHandle, Generic[V]):
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None
     ) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the elements from ``start`` up to but not including ``stop``
-        (None: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one
-        moment. If other clients insert or remove elements meanwhile, some elements may come twice or not at
-        all."""
+        (None: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
+        atomically. If other clients insert or remove elements meanwhile, some elements may come twice or not
+        at all."""
         for bound in (start, 0 if stop is None else stop):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
@@ -230,7 +230,7 @@ class List(WatchedHandle, Generic[V]):
         moment. The options are those of :meth:`Map.watch`.
 
         With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy is true if it applies each event at its index, and takes
+        listed may come in between. So a copy stays correct if it applies each event at its index, and takes
         ``listed`` like ``inserted``."""
         return self._watch(
             position=position, initial=initial, previous=previous, progress=progress,

@@ -26,7 +26,7 @@ _CHILD: Final = struct.Struct(">QQ")
 
 
 class Shape(NamedTuple):
-    """What the owner of a sequence stores besides its blocks."""
+    """The state that the owner of a sequence stores besides its blocks."""
 
     root: int = 0
     """The number of the root block; 0: there is none."""
@@ -104,7 +104,7 @@ class Sequence:
 
     @property
     def shape(self) -> Shape:
-        """What to store besides the blocks."""
+        """The state to store besides the blocks."""
         return Shape(self._root, self._made, self._size)
 
     def get(self, index: int) -> bytes:

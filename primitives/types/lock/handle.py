@@ -118,7 +118,7 @@ class Lock(Handle, Acquirer[Grant]):
     and the lock is free when each of its grants is released.
 
     ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
-    the lock stays closed for this many seconds. A client that was cut off has that time to notice.
+    the lock stays closed for this many seconds. A partitioned client has that time to notice.
 
     <!-- runnable -->
     ```python

@@ -229,13 +229,13 @@ class Locks:
         self._save(ctx, name, state._replace(waiting=state.waiting - 1))
 
     def _grant(
-        self, ctx: Context, name: bytes, former: int, session: int, served: int, waiting: int, delay_ms: int
+        self, ctx: Context, name: bytes, previous: int, session: int, served: int, waiting: int, delay_ms: int
     ) -> bytes:
-        """Makes ``session`` the holder and returns its token, which must be above the token ``former``.
+        """Makes ``session`` the holder and returns its token, which must be above the token ``previous``.
         The last three are as in :class:`_State`."""
         token = ctx.revision
-        if token <= former:
-            raise InvariantViolation(f"a lock's token {token} after {former}")
+        if token <= previous:
+            raise InvariantViolation(f"a lock's token {token} after {previous}")
         data = U64.pack(token)
         ctx.table(self._held_table).put(U64.pack(session) + data, name)
         self._save(ctx, name, _State(session, token, served, waiting, delay_ms))

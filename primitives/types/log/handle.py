@@ -35,8 +35,8 @@ SAVE_EVERY: Final = 100
 
 
 class EntriesMissed(QuorateError):
-    """Entries were removed before they were read, by a trim or by the log's limits. Read again to go on with
-    the first entry that is left."""
+    """Entries were removed before they were read, by a trim or by the log's limits. Read again to continue
+    with the first entry that is left."""
 
     retry = Retry.SAFE
 
@@ -59,7 +59,7 @@ class LogEntry(Generic[V]):
     index: int
     """Its place in the log, from 0. It never changes."""
     value: V
-    """A ``quorate.Unreadable`` if the bytes are no value."""
+    """A ``quorate.Unreadable`` if the bytes are not a valid value."""
     revision: int
     """The revision of its append."""
 
@@ -77,7 +77,7 @@ class LogInfo:
     max_entries: int | None = None
     max_bytes: int | None = None
     max_age: float | None = None
-    """What the log keeps at most, see :meth:`Log.retain`; None: no limit."""
+    """The retention limits, see :meth:`Log.retain`; None: no limit."""
 
 
 def _number(index: bytes) -> int:
@@ -269,15 +269,15 @@ class Log(WatchedHandle, Generic[V]):
     """Entries in the order of their appends, which all clients can read, and read again.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
-    goes on with each new entry. :meth:`consume` does so for a named consumer, whose position the cluster
-    remembers: after a restart of the program, or of the whole cluster, it goes on where it stopped.
+    also follows new entries. :meth:`consume` does so for a named consumer, whose position the cluster
+    remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
     :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
-    raises :class:`EntriesMissed`, which says how many, and can then go on.
+    raises :class:`EntriesMissed`, which says how many, and can then continue.
 
     Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets how fresh an answer must be; the default is the handle's level.
+    ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -322,7 +322,7 @@ class Log(WatchedHandle, Generic[V]):
 
     async def append_many(self, values: Iterable[V]) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-        and 1 MiB, all of them side by side or none."""
+        and 1 MiB, either all of them, consecutively, or none."""
         encoded = await encode_all(self._port, self._codec.encode, several(values, "append_many", "values"))
         indexes: list[int] = []
         while len(indexes) < len(encoded):
@@ -350,7 +350,7 @@ class Log(WatchedHandle, Generic[V]):
         return _Pages(self, _check_index(from_), read or self._read, may_skip=True)
 
     def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
-        """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
+        """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it
         reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
         restored from a backup.
 
@@ -367,8 +367,8 @@ class Log(WatchedHandle, Generic[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
-        Raises EntriesMissed once if entries were removed unread. Iterate again to go on behind them. If the
-        cluster is restored from a backup, the consumer goes on at the position that was saved there.
+        Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
+        cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
         return _Following(self, _check_index(from_), _consumer(consumer))
 
@@ -404,13 +404,13 @@ class Log(WatchedHandle, Generic[V]):
         await self._port.command(self._ref, Op.TRIM, [_check_index(before)])
 
     async def clear(self) -> None:
-        """Removes all entries. Indexes and consumers go on."""
+        """Removes all entries. Indexes keep growing, and consumers keep their positions."""
         await self._port.command(self._ref, Op.TRIM, [(1 << 63) - 1])
 
     async def retain(
         self, *, entries: int | None = None, size: int | None = None, age: float | None = None
     ) -> None:
-        """Sets what the log keeps at most from now on: a number of entries, the size of their values in
+        """Sets the log's retention limits: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
         exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large."""
         limits = [0 if limit is None else _check_limit(limit) for limit in (entries, size)]

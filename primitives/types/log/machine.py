@@ -97,7 +97,7 @@ class _State(NamedTuple):
     entries_max: int = 0
     bytes_max: int = 0
     age_ms: int = 0
-    """What the log keeps at most; 0: no limit."""
+    """The retention limits; 0: no limit."""
     removing: bool = False
     """Whether a timer is armed to remove rows."""
     timer: bytes = _NO_TIMER

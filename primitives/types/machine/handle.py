@@ -45,8 +45,7 @@ class Machine(WatchedHandle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
-    reason that the machine gave. ``read`` sets how fresh the answer to a query must be; the default is the
-    handle's level.
+    reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
     """
 
     TYPE = MachineMachine.TYPE

@@ -129,8 +129,8 @@ def _refusal(machine: StateMachine, method: str, error: Exception) -> Result:
 
 
 def _reason(error: Exception) -> str:
-    """What Quorate says of a key, value or other argument that the machine gave it. The text of any other
-    error may name addresses in memory, which differ between replicas."""
+    """Returns Quorate's complaint about a key, value or other argument that the machine gave it. The text of
+    any other error may name addresses in memory, which differ between replicas."""
     last = error.__traceback__
     while last is not None and last.tb_next is not None:
         last = last.tb_next
@@ -257,20 +257,20 @@ class MachineMachine(Machine):
         if not isinstance(arguments, list):
             return arguments
         _, wanted, method = args
-        former = _version(ctx)
-        version = max(wanted, former)
+        old_version = _version(ctx)
+        version = max(wanted, old_version)
         if not version:
             return Code.REFUSED, b"the machine runs no version yet: call it with its class first"
         kind = _class(ctx, version)
         unknown = _unknown_method(kind, method, COMMAND)
         if unknown is not None:
             return unknown
-        if version != former:
+        if version != old_version:
             ctx.table(NAMES).put(VERSION_KEY, U32.pack(version))
-            if former:
+            if old_version:
                 machine = _woken(ctx)
                 try:
-                    machine.upgraded(former)
+                    machine.upgraded(old_version)
                 except Exception as error:
                     _let_node_stop(error)
                     return _refusal(machine, "upgraded", error)

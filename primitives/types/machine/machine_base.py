@@ -139,7 +139,7 @@ class StateTable:
     """Declares a replicated table in the body of a :class:`StateMachine`: ``bids = quorate.StateTable()``.
 
     In the machine's methods, ``self.bids`` works like a dict that is in the order of its keys: ints, then
-    bytes, then strs. Keys and values are those of a map. To change a list or a dict in it, set it anew.
+    bytes, then strs. Keys and values are those of a map. To change a list or a dict in it, set it again.
 
     - ``self.bids[key]``, ``self.bids[key] = value``, ``del self.bids[key]``, ``key in self.bids``
     - ``self.bids.get(key, default)``, ``self.bids.pop(key, default)``
@@ -176,7 +176,7 @@ class StateMachine:
 
     Clients call the methods that are marked with ``@quorate.command`` and ``@quorate.query``. Every replica
     runs each command, in the same order, and all must come to the same result. So state is in tables only,
-    the time is :attr:`now_ms`, and nothing may depend on chance, the clock, the network or the computer. A
+    the time is :attr:`now_ms`, and nothing may depend on randomness, the clock, the network or the host. A
     command that raises an error changes nothing; ``raise quorate.CommandRefused("why")`` tells the client the
     reason.
 
@@ -201,7 +201,7 @@ class StateMachine:
     """
 
     VERSION: ClassVar[int] = 1
-    """Raise it when a command changes what it does. Keep the former class in the module, under another name
+    """Raise it when a command changes what it does. Keep the previous class in the module, under another name
     and with :attr:`NAME` set, since replicas run it until a client with the new version calls the machine."""
     NAME: ClassVar[str] = ""
     """The name under which clients find the class; by default the class's own."""
@@ -227,7 +227,7 @@ class StateMachine:
         return self._context().session
 
     def is_alive(self, session: int) -> bool:
-        """Whether a session lives."""
+        """Whether a session is alive."""
         return self._view.alive(session)
 
     def hold(self) -> None:
@@ -254,7 +254,7 @@ class StateMachine:
             self._context().disarm(timer)
 
     def emit(self, key: Key, value: Value = None) -> None:
-        """Sends an event to all who watch the machine."""
+        """Sends an event to all watches of the machine."""
         self._context().emit(EventKind.PUT, encode_exact_key(key), encode_value(value))
 
     def _context(self) -> Context:

@@ -18,7 +18,7 @@ _MODULES: Final = frozenset((
     "pathlib", "platform", "random", "requests", "secrets", "select", "shutil", "signal", "socket",
     "subprocess", "sys", "tempfile", "threading", "time", "trio", "urllib", "uuid", "weakref",
 ))
-"""What these give depends on the clock, on chance or on the computer."""
+"""Their results depend on the clock, on randomness or on the host."""
 _HARMLESS: Final = frozenset((
     "datetime.UTC", "datetime.date.fromisoformat", "datetime.datetime.fromisoformat", "datetime.timedelta",
     "datetime.timezone", "uuid.UUID", "uuid.uuid5",
@@ -30,7 +30,7 @@ _ROUNDED: Final = frozenset(
         "tan", "tanh",
     )
 )
-"""Their last digits differ between processors and C libraries."""
+"""Their last digits differ between CPUs and C libraries."""
 _BUILTINS: Final = frozenset((
     "__import__", "breakpoint", "compile", "eval", "exec", "exit", "globals", "hash", "id", "input", "locals",
     "open", "quit", "vars",
@@ -65,7 +65,7 @@ def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
 
 
 def meaning_of(imported: dict[str, str], node: ast.expr) -> str:
-    """What a dotted name stands for, such as ``time.monotonic``; empty for other expressions."""
+    """Resolves a dotted name, such as ``time.monotonic``; empty for other expressions."""
     if isinstance(node, ast.Name):
         return imported.get(node.id, "")
     if isinstance(node, ast.Attribute) and (left := meaning_of(imported, node.value)):
@@ -174,7 +174,7 @@ class Search:
         return [] if origin in ("", meaning) else search._definitions(origin)
 
     def _lineage(self, node: ast.ClassDef) -> Iterator[ast.stmt]:
-        """What is in the body of a class, and of its base classes in the project."""
+        """The statements in the body of a class, and of its base classes in the project."""
         yield from node.body
         for base in node.bases:
             for search, one in self._bases(base):
@@ -222,7 +222,7 @@ class Search:
                 yield from self._within(part, known)
 
     def _names_zone(self, node: ast.AST) -> bool:
-        """Whether this is ``datetime.fromtimestamp`` with a time zone. Without one it uses the computer's."""
+        """Whether this is ``datetime.fromtimestamp`` with a time zone. Without one it uses the host's."""
         return (
             isinstance(node, ast.Call)
             and self._meaning(node.func) == "datetime.datetime.fromtimestamp"
@@ -244,7 +244,7 @@ class Search:
             meaning = self._meaning(node)
             module, dot, _ = meaning.partition(".")
             if meaning in _ROUNDED:
-                return f"{meaning} differs in its last digits between processors: use integers"
+                return f"{meaning} differs in its last digits between CPUs: use integers"
             if dot and module in _MODULES and not _is_harmless(meaning):
                 remedy = "pass what it gives as an argument of the command"
                 if module in ("datetime", "time"):
@@ -302,7 +302,6 @@ def _is_read(node: ast.AST) -> bool:
 
 
 def _targets(node: ast.AST) -> list[ast.expr]:
-    """What a statement assigns to."""
     if isinstance(node, ast.Assign):
         return node.targets
     return [node.target] if isinstance(node, (ast.AnnAssign, ast.AugAssign)) else []
@@ -348,7 +347,7 @@ def _roots_of_numbers(node: ast.AST) -> Iterator[tuple[int, str]]:
     """Each line with a power such as ``x ** 0.5``."""
     for one in ast.walk(node):
         if isinstance(one, ast.BinOp) and isinstance(one.op, ast.Pow) and _is_fraction(one.right):
-            text = f"{ast.unparse(one)} differs in its last digits between processors"
+            text = f"{ast.unparse(one)} differs in its last digits between CPUs"
             yield one.lineno, f"{text}: use integers, or math.sqrt for a square root"
 
 

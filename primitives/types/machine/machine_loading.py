@@ -38,9 +38,9 @@ def load(name: str) -> list[str]:
         raise BadMachine(f"the module {name} has no class that derives from quorate.StateMachine")
     for kind in found:
         key = (machine_name(kind), kind.VERSION)
-        former = CLASSES.get(key)
-        if former is not None and (former.__module__, former.__qualname__) != (name, kind.__qualname__):
-            place = f"{former.__module__}.{former.__qualname__}"
+        old = CLASSES.get(key)
+        if old is not None and (old.__module__, old.__qualname__) != (name, kind.__qualname__):
+            place = f"{old.__module__}.{old.__qualname__}"
             raise BadMachine(
                 f"{place} and {name}.{kind.__qualname__} are both version {key[1]} of the machine {key[0]}: "
                 "set VERSION or NAME"
@@ -50,7 +50,7 @@ def load(name: str) -> list[str]:
 
 
 def register(kind: type[StateMachine]) -> None:
-    """Registers a class and its former versions as they are, for tests. Raises :class:`BadMachine` if their
+    """Registers a class and its older versions as they are, for tests. Raises :class:`BadMachine` if their
     source can be found and has a mistake."""
     source = getattr(sys.modules.get(kind.__module__), "__file__", None)
     if source is not None:

@@ -35,7 +35,7 @@ DEPTH_MAX: Final = 100
 
 
 class _Steps:
-    """What a call may still do."""
+    """The remaining budget of a call."""
 
     __slots__ = ("depth", "left")
 

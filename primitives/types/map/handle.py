@@ -53,7 +53,7 @@ class Entry(Generic[V]):
     """The value of a key, with its revisions and expiry."""
 
     value: V
-    """A ``quorate.Unreadable`` if the stored bytes are no value."""
+    """A ``quorate.Unreadable`` if the stored bytes are not a valid value."""
     revision: int
     """The revision of the change that set the value. It only grows."""
     created: int
@@ -66,7 +66,7 @@ class Entry(Generic[V]):
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """What :meth:`Map.add_once` found."""
+    """The result of :meth:`Map.add_once`."""
 
     is_new: bool
     """Whether this call counted the member."""
@@ -130,8 +130,8 @@ class Map(KeyedHandle[V]):
     Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
     True differ.
 
-    Other clients may store bytes that are no value, or no key. :meth:`get` then raises
-    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` go on and give an ``Unreadable`` in the
+    Other clients may store bytes that are not a valid value or key. :meth:`get` then raises
+    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` continue, and return an ``Unreadable`` in
     place of the value or key. Such an entry can be removed, and its value replaced, like any other.
 
     A map has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
@@ -151,8 +151,8 @@ class Map(KeyedHandle[V]):
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
     """
 
     TYPE = MapMachine.TYPE
@@ -187,7 +187,7 @@ class Map(KeyedHandle[V]):
     async def get(self, key: Key, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value: pass
         another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the stored bytes
-        are no value."""
+        are not a valid value."""
         data = encode_key(key)
         answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
         if answer is None or answer.code != Code.OK:
@@ -331,9 +331,9 @@ class Map(KeyedHandle[V]):
     @overload
     async def pop(self, key: Key, default: D) -> V | D: ...
     async def pop(self, key: Key, default: Any = None) -> Any:
-        """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of several
-        callers, one gets the value. If the stored bytes are no value, the entry is removed all the same, and
-        Unreadable is raised. A call that is cancelled, or fails without an outcome, may have removed the
+        """Removes the entry and returns its value, or ``default`` if there is none. It is atomic: of several
+        callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
+        and Unreadable is raised. A call that is cancelled, or fails without an outcome, may have removed the
         entry."""
         data = encode_key(key)
         answer = await self._port.command(self._ref, Op.REMOVE, [data, Flag.PREVIOUS, 0], key=data)
@@ -342,7 +342,7 @@ class Map(KeyedHandle[V]):
         self._bound.drop(data)
         value = value_of_row(self._codec, answer.result)
         if isinstance(value, Unreadable):
-            what = f"the former value of {key!r} in the map {self.name!r}"
+            what = f"the previous value of {key!r} in the map {self.name!r}"
             raise value.named(what, "the entry is removed")
         return value
 
@@ -386,7 +386,7 @@ class Map(KeyedHandle[V]):
 
     async def increment(self, key: Key, n: int = 1, *, create: bool = True) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is not an
         int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes."""
         data = self._counted(key)
         args = [data, check_int64(n, "n")] if create else [data, check_int64(n, "n"), False]
@@ -407,7 +407,7 @@ class Map(KeyedHandle[V]):
 
         A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
         now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
-        again. Raises TypeError if the value is no int."""
+        again. Raises TypeError if the value is not an int."""
         data = self._counted(key)
         args = [data, encode_key(member), to_ttl_ms(ttl)]
         answer = await self._port.command(self._ref, Op.ADD_ONCE, args, key=data)
@@ -480,7 +480,7 @@ class Map(KeyedHandle[V]):
                 return new
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the number of entries. Each partition is counted at its own moment."""
+        """Returns the number of entries. The partitions are counted separately, not atomically."""
         level = read or self._read
         answers = await everywhere(
             self._port,
@@ -490,14 +490,14 @@ class Map(KeyedHandle[V]):
         return sum(int.from_bytes(answer.result, "big") for answer in answers if answer is not None)
 
     async def clear(self) -> None:
-        """Removes all entries. Each partition is cleared at its own moment."""
+        """Removes all entries. The partitions are cleared separately, not atomically."""
         await everywhere(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read at one moment."""
+        of one partition is read atomically."""
         names = list(dict.fromkeys(keys))
         encoded = [encode_key(name) for name in names]
         contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
@@ -516,7 +516,7 @@ class Map(KeyedHandle[V]):
         await send_many(self._port, self._ref, Op.PUT_MANY, encoded, values, first=to_ttl_ms(ttl))
 
     def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap[V]]:
-        """Keeps a copy of the entries in this process, which a watch keeps true:
+        """Keeps a copy of the entries in this process, which a watch keeps up to date:
         ``async with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
         ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
@@ -535,7 +535,7 @@ class Map(KeyedHandle[V]):
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values with ``async for``, in no particular order. Each page of up to 1,000
-        entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
+        entries and 256 KiB of one partition is read atomically. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing."""
         return self._walk(lambda key, row: (read_key(key), value_of_row(self._codec, row)), True, read)
 

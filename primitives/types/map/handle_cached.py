@@ -97,15 +97,16 @@ class CachedMap(Mapping[Any, V]):
         return iter(list(self._current()))
 
     def copy(self) -> dict[Any, V]:
-        """Returns the present entries as a dict. ``dict(entries)`` raises KeyError if one goes meanwhile."""
+        """Returns the current entries as a dict. ``dict(entries)`` raises KeyError if one is removed
+        meanwhile."""
         return self._current().copy()
 
     def items(self) -> ItemsView[Any, V]:
-        """The present keys and values. Later changes do not show in them."""
+        """The current keys and values. Later changes do not show in them."""
         return self.copy().items()
 
     def values(self) -> ValuesView[V]:
-        """The present values. Later changes do not show in them."""
+        """The current values. Later changes do not show in them."""
         return self.copy().values()
 
     def __repr__(self) -> str:

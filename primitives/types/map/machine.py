@@ -312,7 +312,7 @@ class MapMachine(Machine):
                 Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
                 space=Space.TAKES, replaces=QueryOp.GET,
                 doc="Body: the value",
-                answer="with flag 8 the former entry, or nothing. CONDITION",
+                answer="with flag 8 the previous entry, or nothing. CONDITION",
             ),
             Op.REMOVE: Operation(
                 "REMOVE", WANTED_KEY, Flags(Flag.IF_REVISION, Flag.IF_VALUE, Flag.PREVIOUS),
@@ -382,7 +382,7 @@ class MapMachine(Machine):
         once=(Op.LOCK, Op.UNLOCK),
         doc="""
         Flags are added up: 1 (PUT) only if there is no entry, 2 only if the entry's value has the given
-        `revision`, 4 (REMOVE) only if it has the value in the body, 8 answer the former entry, 16 (PUT) the
+        `revision`, 4 (REMOVE) only if it has the value in the body, 8 answer the previous entry, 16 (PUT) the
         entry goes with the session. 1 and 2 exclude each other. `revision` is 0 without flag 2, `ttl` is 0
         with flag 16, and REMOVE has a body only with flag 4. INCREMENT keeps the time to live, and so does
         ADD_ONCE with `ttl` 0. The other writes replace it. An entry keeps its members through INCREMENT and

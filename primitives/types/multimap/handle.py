@@ -102,12 +102,12 @@ class Multimap(WatchedHandle, Generic[V]):
     created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
     A call about several keys is atomic within a partition at most.
 
-    Other clients may store bytes that are no value. Listings and watches give a ``quorate.Unreadable`` in
-    their place.
+    Other clients may store bytes that are not a valid value. Listings and watches return a
+    ``quorate.Unreadable`` in their place.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -151,12 +151,12 @@ class Multimap(WatchedHandle, Generic[V]):
 
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
-        values and 256 KiB are read at one moment; for more, see :meth:`values`."""
+        values and 256 KiB are read atomically; for more, see :meth:`values`."""
         return [value async for value in self.values(key, read=read)]
 
     def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the values of ``key``, in the order in which they were put. Each
-        page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
+        page of up to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing."""
         return _Values(self._port, self._ref, encode_key(key), read or self._read, self._codec.read)
 
@@ -177,7 +177,7 @@ class Multimap(WatchedHandle, Generic[V]):
         return await self.count(key, read=read) > 0
 
     async def put(self, key: Key, value: V) -> bool:
-        """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
+        """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
         data, body = encode_key(key), self._codec.encode_normal(value)
         answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
@@ -230,11 +230,12 @@ class Multimap(WatchedHandle, Generic[V]):
         return int(U64.unpack(answer.result)[0])
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the number of all values. Each partition is counted at its own moment."""
+        """Returns the number of all values. The partitions are counted separately, not atomically."""
         return (await self._sizes(read))[0]
 
     async def key_count(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the number of keys that have values. Each partition is counted at its own moment."""
+        """Returns the number of keys that have values. The partitions are counted separately, not
+        atomically."""
         return (await self._sizes(read))[1]
 
     async def _sizes(self, read: ReadLevel | None) -> tuple[int, int]:
@@ -249,7 +250,7 @@ class Multimap(WatchedHandle, Generic[V]):
         return values, keys
 
     async def clear(self) -> None:
-        """Removes all values of all keys. Each partition is cleared at its own moment."""
+        """Removes all values of all keys. The partitions are cleared separately, not atomically."""
         await everywhere(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )

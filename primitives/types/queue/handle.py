@@ -57,12 +57,12 @@ class Queue(WatchedHandle, Generic[V]):
     lease, after the queue has delivered it: there is no acknowledgement, and each element is delivered at
     most once.
 
-    Other clients may offer bytes that are no value. :meth:`poll` and :meth:`take` remove such an element and
-    raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too. Listings and
-    watches go on and give it in the place of the element.
+    Other clients may offer bytes that are not a valid value. :meth:`poll` and :meth:`take` remove such an
+    element and raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too.
+    Listings and watches continue, and return it in place of the element.
 
-    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -111,9 +111,9 @@ class Queue(WatchedHandle, Generic[V]):
         return answer.revision
 
     async def offer_many(self, values: Iterable[V]) -> None:
-        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-        side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
-        how many elements were appended before."""
+        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
+        them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its ``offered``
+        says how many elements were appended before."""
         encoded = await encode_all(self._port, self._codec.encode, values)
         start = 0
         while start < len(encoded):
@@ -186,7 +186,7 @@ class Queue(WatchedHandle, Generic[V]):
 
     def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates over the elements in their order, with ``async for``, and leaves them in the queue. Each
-        page of up to 1,000 elements and 256 KiB is read at one moment."""
+        page of up to 1,000 elements and 256 KiB is read atomically."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda _, row: self._codec.read(row[U64.size :]),
             values=True, read=read or self._read,

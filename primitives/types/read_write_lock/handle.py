@@ -46,7 +46,7 @@ class WriteGrant(ReadGrant):
         """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
         Returns False if it was already lost or released.
 
-        The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+        The token stays the same. If the call is cancelled, the downgrade continues in the background.
         """
         if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
             return False
@@ -119,8 +119,8 @@ class ReadWriteLock(Handle):
     and SessionLost raised, unless the block raised another error. Leaving the block releases the lock. In a
     cancelled block that may take up to a second.
 
-    A writer's fencing token, ``grant.token``, is higher than those of all former holders. Send it along with
-    each write, and have the resource reject lower tokens than that of the last writer.
+    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send it along
+    with each write, and have the resource reject lower tokens than that of the last writer.
 
     The lock is not reentrant: a task that holds it for reading and asks to write waits for itself.
 
@@ -162,7 +162,7 @@ class ReadWriteLock(Handle):
         return WriteLock(self._port, self._ref)
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[ReadWriteHolder]:
-        """Iterates over the holders, with ``async for``. Each page of up to 1,000 is read at one moment."""
+        """Iterates over the holders, with ``async for``. Each page of up to 1,000 is read atomically."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE, _holder, values=True, read=read or self._read
         )

@@ -92,7 +92,7 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
     must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
-    first number, the present one or none.
+    first number, the current one or none.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its permits
     become free together: the block is cancelled and SessionLost raised, unless the block raised another
@@ -197,7 +197,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         return PermitCounts(self._first, self._first, 0) if answer is None else _counts(answer)
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[PermitHolder]:
-        """Iterates over the grants, with ``async for``. Each page of up to 1,000 is read at one moment."""
+        """Iterates over the grants, with ``async for``. Each page of up to 1,000 is read atomically."""
         return Walk(
             self._port, self._as_it_is(), QueryOp.PAGE, _holder, values=True, read=read or self._read
         )

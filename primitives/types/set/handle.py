@@ -29,8 +29,9 @@ class Set(KeyedHandle):
     """Distinct elements, shared by all clients.
 
     Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
-    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are no element.
-    Listings and watches give a ``quorate.Unreadable`` in their place, which :meth:`remove` accepts.
+    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are not a valid
+    element. Listings and watches return a ``quorate.Unreadable`` in their place, which :meth:`remove`
+    accepts.
 
     A set has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
     created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
@@ -43,8 +44,8 @@ class Set(KeyedHandle):
     ``cleared``. The element is the event's key; there is no value.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -159,7 +160,7 @@ class Set(KeyedHandle):
         return sum(await together([partial(send, *part) for part in spread or ()]))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the number of elements. Each partition is counted at its own moment."""
+        """Returns the number of elements. The partitions are counted separately, not atomically."""
         level = read or self._read
         answers = await everywhere(
             self._port,
@@ -169,14 +170,14 @@ class Set(KeyedHandle):
         return sum(int(U64.unpack(answer.result)[0]) for answer in answers if answer is not None)
 
     async def clear(self) -> None:
-        """Removes all elements. Each partition is cleared at its own moment."""
+        """Removes all elements. The partitions are cleared separately, not atomically."""
         await everywhere(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
     def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the elements with ``async for``, in no particular order. Each page of up to 1,000
-        elements and 256 KiB of one partition is read at one moment. An element that exists throughout comes
+        elements and 256 KiB of one partition is read atomically. An element that exists throughout comes
         exactly once; one that is added or removed meanwhile may be missing."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda element, _: read_key(element), values=False,

@@ -28,13 +28,13 @@ def _key(key: bytes, row: bytes) -> Key:
 
 class SortedMap(Map[V]):
     """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
-    (strs by code point). It has all that :class:`Map` has, and finds neighbours, ranges and both ends.
+    (strs by code point). It has all methods of :class:`Map`, and finds neighbours, ranges and both ends.
 
-    A sorted map has one partition by default, so that each call sees and changes all entries at one moment:
+    A sorted map has one partition by default, so that each call sees and changes one consistent state:
     :meth:`first`, :meth:`pop_first` and :meth:`append` are atomic, and cost the same for ten entries and for
     a million. In return, one Raft group carries the whole load. With ``partitions`` (1 to 1,024), given when
     the map is created, keys are spread over many groups by their hash. Calls about one key then scale as in a
-    map, but whatever concerns the order asks all partitions, each at its own moment.
+    map, but a call that concerns the order asks each partition separately, and is not atomic.
 
     <!-- runnable -->
     ```python
@@ -71,19 +71,19 @@ class SortedMap(Map[V]):
 
     async def floor(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
-        return await self._end(Bounds.beside(key, below=True, itself=True), True, read)
+        return await self._end(Bounds.beside(key, below=True, inclusive=True), True, read)
 
     async def ceiling(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
-        return await self._end(Bounds.beside(key, below=False, itself=True), False, read)
+        return await self._end(Bounds.beside(key, below=False, inclusive=True), False, read)
 
     async def lower(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the last entry before ``key``, or None."""
-        return await self._end(Bounds.beside(key, below=True, itself=False), True, read)
+        return await self._end(Bounds.beside(key, below=True, inclusive=False), True, read)
 
     async def higher(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the first entry after ``key``, or None."""
-        return await self._end(Bounds.beside(key, below=False, itself=False), False, read)
+        return await self._end(Bounds.beside(key, below=False, inclusive=False), False, read)
 
     async def _end(
         self, bounds: Bounds, last: bool, read: ReadLevel | None
@@ -137,7 +137,7 @@ class SortedMap(Map[V]):
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
-        Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment; :meth:`pages` shows
+        Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
         map is deleted meanwhile."""
         return Items(self._range(self._item, Bounds.between(start, end), limit, reverse, read))
@@ -188,9 +188,9 @@ class SortedMap(Map[V]):
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
-        Each entry is removed at its own moment, so others may see a part of the range. An entry that is added
+        The entries are removed one by one, so others may see a part of the range. An entry that is added
         meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
-        space, ``client.kv``, removes a range at one moment."""
+        space, ``client.kv``, removes a range atomically."""
         not_in_transactions(self._port, "it lists and then removes: give a step for each key")
         bounds = Bounds.to_remove(start, end, prefix)
         removed = 0

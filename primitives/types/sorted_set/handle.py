@@ -21,10 +21,10 @@ def _element(key: bytes, row: bytes) -> Key:
 
 class SortedSet(Set):
     """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-    point). It has all that :class:`Set` has, and finds neighbours, ranges and both ends.
+    point). It has all methods of :class:`Set`, and finds neighbours, ranges and both ends.
 
-    Like a sorted map, it has one partition by default, so that each call sees and changes all elements at one
-    moment. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
+    Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
+    state. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
     groups; see :class:`~quorate.SortedMap`.
 
     <!-- runnable -->
@@ -61,19 +61,19 @@ class SortedSet(Set):
 
     async def floor(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
-        return await self._end(Bounds.beside(element, below=True, itself=True), True, read)
+        return await self._end(Bounds.beside(element, below=True, inclusive=True), True, read)
 
     async def ceiling(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
-        return await self._end(Bounds.beside(element, below=False, itself=True), False, read)
+        return await self._end(Bounds.beside(element, below=False, inclusive=True), False, read)
 
     async def lower(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the last element before ``element``, or None."""
-        return await self._end(Bounds.beside(element, below=True, itself=False), True, read)
+        return await self._end(Bounds.beside(element, below=True, inclusive=False), True, read)
 
     async def higher(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the first element after ``element``, or None."""
-        return await self._end(Bounds.beside(element, below=False, itself=False), False, read)
+        return await self._end(Bounds.beside(element, below=False, inclusive=False), False, read)
 
     async def _end(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> Key | None:
         level = read or self._read
@@ -105,7 +105,7 @@ class SortedSet(Set):
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
 
-        Elements are read in pages of up to 1,000, each at one moment; :meth:`pages` shows them with their
+        Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
         positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
         meanwhile."""
         return Items(self._range(Bounds.between(start, end), limit, reverse, read))
@@ -145,7 +145,7 @@ class SortedSet(Set):
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
-        Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that
+        Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that
         is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
         removed."""
         not_in_transactions(self._port, "it lists and then removes: use discard_all()")

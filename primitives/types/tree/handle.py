@@ -94,8 +94,8 @@ class Tree(WatchedHandle, Generic[V]):
     depth.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -173,8 +173,8 @@ class Tree(WatchedHandle, Generic[V]):
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
-        The node changes at one moment. A new node takes a second request: the first one finds that there is
-        nothing to set. If other clients remove and create the node in between, the call begins anew."""
+        The change is atomic. A new node takes a second request: the first one finds that there is
+        nothing to set. If other clients remove and create the node in between, the call starts over."""
         not_in_transactions(self._port, "it tries two commands: use create() or set()")
         while True:
             revision = await self.set(path, value)
@@ -194,7 +194,7 @@ class Tree(WatchedHandle, Generic[V]):
     async def get(self, path: str, default: D, *, read: ReadLevel | None = None) -> V | D: ...
     async def get(self, path: str, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
-        are no value."""
+        are not a valid value."""
         entry = await self.entry(path, read=read)
         if entry is None:
             return default
@@ -224,7 +224,7 @@ class Tree(WatchedHandle, Generic[V]):
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
         ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear at one moment; more of them in parts, from the end, so that no node is ever
+        150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever
         without its parent. If the call fails or is cancelled then, some may have been removed."""
         data = _node(path)
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
@@ -244,7 +244,7 @@ class Tree(WatchedHandle, Generic[V]):
 
     def children(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[str]:
         """Iterates over the names of the nodes right below ``path``, in order, with ``async for``. Each page
-        of up to 1,000 is read at one moment. There are none if the node does not exist."""
+        of up to 1,000 is read atomically. There are none if the node does not exist."""
         return Walk(
             self._port, self._ref, QueryOp.CHILDREN, lambda key, _: _decoded(key).rpartition("/")[2],
             values=False, read=read or self._read, given=(_encoded(path),),
@@ -252,7 +252,7 @@ class Tree(WatchedHandle, Generic[V]):
 
     def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
-        and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment."""
+        and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically."""
         data = _encoded(path)
         bounds = Bounds(data, behind(data)) if data != TOP else Bounds()
         return Items(Ranges(

@@ -47,16 +47,16 @@ class Value(WatchedHandle, Generic[V]):
     sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and True differ, and the order
     of keys does not matter. A value that is unset reads as None.
 
-    Other clients may store bytes that are no value. :meth:`get` and :meth:`get_and_set` then raise
-    ``quorate.Unreadable``. :meth:`entry` and watches give it in the place of the value. It can be set anew
+    Other clients may store bytes that are not a valid value. :meth:`get` and :meth:`get_and_set` then raise
+    ``quorate.Unreadable``. :meth:`entry` and watches return it in place of the value. It can be set again
     and unset like any other.
 
     ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: a value never
     expires early, but may be seen a little longer. Setting it again without ``ttl`` makes it permanent.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -99,8 +99,8 @@ class Value(WatchedHandle, Generic[V]):
     @overload
     async def get(self, default: D, *, read: ReadLevel | None = None) -> V | D: ...
     async def get(self, default: Any = None, *, read: ReadLevel | None = None) -> Any:
-        """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
-        value."""
+        """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are not a
+        valid value."""
         entry = await self.entry(read=read)
         return default if entry is None else self._readable(entry.value)
 
@@ -128,13 +128,13 @@ class Value(WatchedHandle, Generic[V]):
     async def get_and_set(self, value: V, default: D, *, ttl: float | None = None) -> V | D: ...
     async def get_and_set(self, value: V, default: Any = None, *, ttl: float | None = None) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
-        bytes were no value, the new one is set all the same, and Unreadable is raised."""
+        bytes were not a valid value, the new one is still set, and Unreadable is raised."""
         answer = await self._set(value, ttl, Flag.PREVIOUS)
         if not answer.result:
             return default
         replaced = _entry(self._codec, answer.result).value
         if isinstance(replaced, Unreadable):
-            raise replaced.named(f"the former content of the value {self.name!r}", "the new one is set")
+            raise replaced.named(f"the previous content of the value {self.name!r}", "the new one is set")
         return replaced
 
     async def replace(self, value: V, *, revision: int, ttl: float | None = None) -> bool:

@@ -131,7 +131,7 @@ class ValueMachine(Machine):
                 Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
                 space=Space.TAKES, replaces=QueryOp.GET,
                 doc="Body: the value",
-                answer="with flag 2 the former entry, or nothing. CONDITION",
+                answer="with flag 2 the previous entry, or nothing. CONDITION",
             ),
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET", TTL, Length(), Boolean("or if unset"), body=Body.OLD_AND_NEW,
@@ -155,7 +155,7 @@ class ValueMachine(Machine):
         },
         once=(),
         doc="""
-        Flags: 1 only if the value has the given `revision` (0: only if it is not set), 2 answer the former
+        Flags: 1 only if the value has the given `revision` (0: only if it is not set), 2 answer the previous
         entry.
         """,
     )

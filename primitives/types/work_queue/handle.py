@@ -61,7 +61,7 @@ class TaskInfo(Generic[V]):
 
     id: int
     value: V
-    """A ``quorate.Unreadable`` if the bytes are no value."""
+    """A ``quorate.Unreadable`` if the bytes are not a valid value."""
     priority: int
     attempts: int
     """How often a worker got it."""
@@ -86,7 +86,7 @@ class WorkStats:
     submitted: int = 0
     """All tasks since the queue was created."""
     completed: int = 0
-    """Those of them that a worker completed."""
+    """The number of those that a worker completed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,8 @@ def _info(codec: Codec, id: bytes, row: bytes) -> TaskInfo:
 
 
 def _limit_end(limit_ms: int, asked: float, now: float) -> float:
-    """When a time limit ends by the client's clock, if the call was made at ``asked`` and returns ``now``.
+    """When a task's timeout expires by the client's clock, if the call was made at ``asked`` and returns
+    ``now``.
 
     The limit begins with the grant, which a call that has waited cannot date. It allows a tenth of the limit
     for the answer's way."""
@@ -133,14 +134,14 @@ class Task(Held, Generic[V]):
 
     ``async with task:`` runs a block and then completes the task. If the block raises an error, the task
     fails and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
-    does not count. If the lease is lost, the block is cancelled and SessionLost raised. If only the time
-    limit is over, the block goes on, and :attr:`lost` is true after it: another worker may have the task.
-    To choose another pause, or to give the task up, call :meth:`fail` in the block.
+    does not count. If the lease is lost, the block is cancelled and SessionLost raised. If only the timeout
+    expires, the block continues, and :attr:`lost` is true after it: another worker may have the task. To
+    choose another pause, or to give the task up, call :meth:`fail` in the block.
 
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
-    its lease was lost or its time limit is over, and another worker may have the task now.
-    ``remaining()`` counts both the lease and the time limit.
+    its lease was lost or its timeout has expired, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the timeout.
     """
 
     WHAT = "a task of"
@@ -156,7 +157,7 @@ class Task(Held, Generic[V]):
         super().__init__(port, ref, token, lease)
         self._retry_ms: Final = retry_ms
         self._until = until
-        """When its time limit ends, by the client's clock."""
+        """When its timeout expires, by the client's clock."""
         self._verdict: tuple[int, list[Any]] = (Op.RELEASE, [])
         """The command that finishes the task, with its last arguments."""
         self._ended: Callable[[], None] | None = None
@@ -168,19 +169,19 @@ class Task(Held, Generic[V]):
         self.attempt: Final[int] = attempt
         """1 when the task is tried for the first time."""
         self.priority: Final[int] = rank(order)
-        """What the task was submitted with."""
+        """The value that was submitted."""
         self.value: Final[V] = codec.read(result[TASK.size :])
-        """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
-        value."""
+        """The value that was submitted; a ``quorate.Unreadable`` if another client sent bytes that are not a
+        valid value."""
 
     @property
     def state(self) -> str:
-        """As for other grants. It is also ``lost`` if the task was removed, or its time limit was over, when
+        """As for other grants. It is also ``lost`` if the task was removed, or its timeout had expired, when
         the worker finished or extended it."""
         return LeaseState.LOST if self._is_taken else super().state
 
     def remaining(self) -> float:
-        """Also counts the time limit.
+        """Also counts the task's timeout.
 
         :meta private:
         """
@@ -197,7 +198,7 @@ class Task(Held, Generic[V]):
         return await self._finish(Op.FAIL, _retry_ms(retry_in))
 
     async def extend(self, limit: float | None) -> bool:
-        """Sets a new time limit, in seconds from now; None: no limit. Returns False if the worker does not
+        """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not
         have the task any more."""
         if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
             return False
@@ -309,8 +310,8 @@ class WorkQueue(WatchedHandle, Generic[V]):
     """Tasks for workers. Each task is given to one worker at a time, until one completes it.
 
     A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
-    dies, hangs as a whole or is cut off from the cluster, the lease ends and the next worker gets the task.
-    The former worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
+    dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task.
+    The previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
     worker is lost before the cluster knows that the task is done. ``task.token`` is a fencing token: send it
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
@@ -318,15 +319,15 @@ class WorkQueue(WatchedHandle, Generic[V]):
     were submitted. A task that is returned takes its old place.
 
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
-    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` has one tried again.
+    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
     it is. Give it in every program: the first write creates the queue, even if it is a worker's.
 
-    A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
+    A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
     ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
 
     Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets how fresh an answer must be; the default is the handle's level.
+    ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -411,7 +412,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
 
-        The arguments are those of :meth:`take`. The iteration goes on after the client has lost its lease.
+        The arguments are those of :meth:`take`. The iteration continues after the client has lost its lease.
         """
         if type(n) is not int or n < 1:
             raise ValueError(f"a worker has at least 1 task at a time, not {n!r}")
@@ -421,7 +422,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
     async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
-        After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
+        After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
         None.
@@ -513,7 +514,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
         self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
         running: int | None = None,
     ) -> None:
-        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+        """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
           ``burst`` tasks may start together: by default one, and those of another 50 ms.
@@ -587,7 +588,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
 
     def tasks(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo[V]]:
         """Iterates over all tasks by id, with ``async for``, dead letters included. Each page of up to 1,000
-        tasks and 256 KiB is read at one moment."""
+        tasks and 256 KiB is read atomically."""
         return self._walk(QueryOp.PAGE, read)
 
     def dead_letters(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo[V]]:
@@ -614,7 +615,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
 
 
 def _limit_ms(limit: float | None) -> int:
-    """A time limit in milliseconds; 0 for None."""
+    """A timeout in milliseconds; 0 for None."""
     if limit == 0:
         raise ValueError("limit is above 0 seconds, or None")
     return 0 if limit is None else to_ms(limit, "limit")

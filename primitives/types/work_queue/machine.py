@@ -3,9 +3,9 @@
 TAKE assigns the first ready task to the session of the command; the reply is deferred while there is none.
 The assignment's token is the revision of the command that made it. A worker finishes a task by its id and
 token, so a worker that lost the task cannot finish it for the next one. The task returns to its place when
-the worker's session ends, or when the time limit of the assignment is over.
+the worker's session ends, or when the assignment times out.
 
-An attempt is *lost* if the worker's session ends, for instance because its computer failed or its program was
+An attempt is *lost* if the worker's session ends, for instance because its host failed or its program was
 stopped. That says little about the task, so lost attempts have a limit of their own. Below level 5 they count
 as failed ones.
 
@@ -303,12 +303,12 @@ def _set_limits(ctx: Context, args: list[Any], body: bytes) -> Result:
     if not within(args[2], 1, RATE_MAX) or (args[3] is not None and not within(args[3], 0, RATE_MAX)):
         return BAD_ARGS
     state = state_of(ctx)
-    former = decode_pace(state.pace)
-    if former.timer != NO_TIMER:
-        ctx.disarm(former.timer)
+    old = decode_pace(state.pace)
+    if old.timer != NO_TIMER:
+        ctx.disarm(old.timer)
     pace = Pace(args[0], args[1], args[2], -1 if args[3] is None else args[3])
-    if pace.rate == former.rate and pace.per_ms == former.per_ms:  # Each worker may set it when it starts.
-        pace = pace._replace(paid_until_ms=former.paid_until_ms, paid_rest_ns=former.paid_rest_ns)
+    if pace.rate == old.rate and pace.per_ms == old.per_ms:  # Each worker may set it when it starts.
+        pace = pace._replace(paid_until_ms=old.paid_until_ms, paid_rest_ns=old.paid_rest_ns)
     serve(ctx, state._replace(pace=encode_pace(pace)))
     return OK
 
@@ -391,7 +391,7 @@ class WorkQueueMachine(Machine):
             ),
             Op.EXTEND: Operation(
                 "EXTEND", _ID, TOKEN, _LIMIT, space=Space.NEEDED,
-                doc="Sets a new time limit, from now; 0: none",
+                doc="Sets a new timeout, from now; 0: none",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.RETRY: Operation(

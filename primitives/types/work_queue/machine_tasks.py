@@ -71,7 +71,7 @@ HELD: Final = 3
 DEAD: Final = 4
 """Id of a dead task → nothing."""
 LINE: Final = Line(5)
-"""The workers that wait, in the tables 5 and 6. Each has its time limit, 8 bytes, and the number of tasks
+"""The workers that wait, in the tables 5 and 6. Each has its timeout, 8 bytes, and the number of tasks
 that it wants, 8 bytes, if it asked for several."""
 _LOST: Final = 6
 """Id of a task with lost attempts → their number, 8 bytes. The line's keys in this table are longer."""
@@ -83,7 +83,7 @@ _PLACE: Final = struct.Struct(">QQQ")
 DROP: Final = b"\x00"
 SERVE: Final = b"\x01"
 DUE: Final = b"\x02"
-"""With a task's id: its delay, its time limit or its time to live is over."""
+"""With a task's id: its delay, its timeout or its time to live has expired."""
 PACED: Final = b"\x03"
 """The rate permits the next task."""
 

@@ -223,8 +223,8 @@ async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) ->
 async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(shop: Shop) -> None:
     add, client = (shop.counter("stock").add, 1), shop.client
     for wrong, kind, text in [
-        ((Together(client, "shop 18").counter("stock").add, 1), ValueError, "together with 'stock' of"),
-        ((client.counter("stock").add, 1), ValueError, "does not lie together"),
+        ((Together(client, "shop 18").counter("stock").add, 1), ValueError, "co-located with 'stock' of"),
+        ((client.counter("stock").add, 1), ValueError, "is not co-located"),
         ((shop.counter("stock", namespace="other").add, 1), ValueError, "same key and namespace"),
         ((shop.other().counter("stock").add, 1), ValueError, "another client"),
         ((shop.map("m").items,), ValueError, "no single answer"), ((print, 1), ValueError, "no method of a"),

@@ -93,7 +93,7 @@ async def test_a_read_of_an_unreadable_value_names_it(port: LocalPort) -> None:
     assert await m.replace("k", 1, revision=entry.revision)
     assert await m.get("k") == 1
     await store(port, m, MapOp.PUT, [encode_key("k")])
-    with pytest.raises(Unreadable, match=r"the former value of 'k' .*; the entry is removed"):
+    with pytest.raises(Unreadable, match=r"the previous value of 'k' .*; the entry is removed"):
         await m.pop("k")
     assert not await m.contains("k")
 

@@ -50,8 +50,8 @@ def run(
     signals that are sent to quorate. If this party's session is lost while COMMAND runs, COMMAND gets TERM,
     and KILL after the grace period.
 
-    The wait has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4 if the time
-    limit passed before it began, or 8 if the session was lost.
+    Without --timeout, it waits indefinitely. The exit code is that of COMMAND, or 4 if the timeout expired
+    before it began, or 8 if the session was lost.
 
     Parameters
     ----------
@@ -59,7 +59,7 @@ def run(
         Number of parties, 2 by default, if this command creates the barrier; an existing one must have as
         many.
     session_timeout
-        If this computer fails, the others go on after this long.
+        If this host fails, the others go on after this long.
     grace
         Time from TERM to KILL if the session is lost.
     """
@@ -77,7 +77,7 @@ def run(
 async def wait(barrier: Barrier) -> Answer:
     """Wait until all parties wait, and print the arrival number, from 0.
 
-    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed, or the barrier
+    Without --timeout, it waits indefinitely. Exit code 4: the timeout expired, or the barrier
     is broken.
     """
     try:

@@ -2,7 +2,7 @@
 
 Groups of clients, for service discovery and messages; see the [client guide](docs/client.md#group).
 [`quorate group`](docs/cli.md#group) is about Raft groups. `join` runs COMMAND as a member and works like
-[`lock run`](#lock). With `--stay`, a member whose computer fails stays listed as lost for that time, unless
+[`lock run`](#lock). With `--stay`, a member whose host fails stays listed as lost for that time, unless
 `forget` removes it. The `send` commands wait for the acknowledgement and print the reply.
 
 `--metadata` takes a [value](docs/cli.md#values).
@@ -54,9 +54,8 @@ def join(
     signals that are sent to quorate. If the membership is lost while COMMAND runs, COMMAND gets TERM, and
     KILL after the grace period.
 
-    If another session has the member ID, the command waits until that one leaves, without a time limit unless
-    --timeout sets one. The exit code is that of COMMAND, or 4 if the time limit passed, or 8 if the
-    membership was lost.
+    If another session has the member ID, the command waits until that one leaves, or until --timeout expires.
+    The exit code is that of COMMAND, or 4 if the timeout expired, or 8 if the membership was lost.
 
     Parameters
     ----------
@@ -65,7 +64,7 @@ def join(
     text
         Store the metadata as text, even if they parse as JSON.
     session_timeout
-        If this computer fails, the others see the member leave after this long.
+        If this host fails, the others see the member leave after this long.
     stay
         If the session ends, list the member as lost for this long, so that it can come back.
     grace
@@ -112,7 +111,7 @@ async def forget(group: Group, id: KeyArgument, /) -> Answer | None:
 async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer | None:
     """Send a message to a member, wait until it is acknowledged, and print the reply.
 
-    Exit code 3: there is no such member, or it left before. Exit code 4: the time limit passed.
+    Exit code 3: there is no such member, or it left before. Exit code 4: the timeout expired.
     """
     reply = await group.send(id, value)
     return None if reply is None else Answer(_reply(reply), shown(reply.value))
@@ -122,7 +121,7 @@ async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer
 async def send_any(group: Group, value: ValueArgument, /) -> Answer:
     """Send a message to any one member, wait until it is acknowledged, and print the member and its reply.
 
-    Exit code 4: the time limit passed.
+    Exit code 4: the timeout expired.
     """
     reply = await group.send_any(value)
     return Answer(_reply(reply), f"{shown(reply.id)}  {shown(reply.value)}")
@@ -132,7 +131,7 @@ async def send_any(group: Group, value: ValueArgument, /) -> Answer:
 async def send_all(group: Group, value: ValueArgument, /) -> Rows:
     """Send a message to all members, wait until each has acknowledged it or left, and print the replies.
 
-    Exit code 4: the time limit passed.
+    Exit code 4: the timeout expired.
     """
     return Rows(("id", "reply"), [_reply(reply) for reply in await group.send_all(value)])
 

@@ -55,8 +55,8 @@ def run(
     receives the signals that are sent to quorate. If the leadership is lost while COMMAND runs, COMMAND gets
     TERM, and KILL after the grace period.
 
-    The wait has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4 if the time
-    limit passed, or 8 if the leadership was lost.
+    Without --timeout, it waits indefinitely. The exit code is that of COMMAND, or 4 if the timeout expired,
+    or 8 if the leadership was lost.
 
     Parameters
     ----------
@@ -65,7 +65,7 @@ def run(
     text
         Store the data as text, even if it parses as JSON.
     session_timeout
-        If this computer fails, another candidate leads after this long.
+        If this host fails, another candidate leads after this long.
     grace
         Time from TERM to KILL if the leadership is lost.
     """

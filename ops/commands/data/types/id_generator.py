@@ -1,4 +1,4 @@
-"""``quorate id-generator``: numbers that nobody else gets.
+"""``quorate id-generator``: numbers that are unique among all clients.
 
 ```console
 $ quorate id-generator take invoices 2 -w simple

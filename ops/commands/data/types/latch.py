@@ -44,7 +44,7 @@ async def count_down(latch: Latch, number: Positive = 1, /) -> Answer:
 async def wait(latch: Latch) -> Answer:
     """Wait until the count is 0.
 
-    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed.
+    Without --timeout, it waits indefinitely. Exit code 4: the timeout expired.
     """
     await latch.wait()
     return Answer({"name": latch.name, "count": 0})

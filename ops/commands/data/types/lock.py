@@ -4,8 +4,8 @@
 order of the requests. `--timeout` limits the wait for the lock; `--no-wait` gives up at once. COMMAND has
 `QUORATE_FENCING_TOKEN`, `QUORATE_NAME` and `QUORATE_SESSION` in its environment.
 
-`--delay` keeps the lock closed for a while if the session is lost, so that a COMMAND on a computer that was
-cut off has time to end.
+`--delay` keeps the lock closed for a while if the session is lost, so that a COMMAND on a host that was
+partitioned has time to end.
 
 With `--also`, COMMAND runs while several locks are held. They are acquired in the order of their names, so
 two commands never wait for each other. `QUORATE_NAME` then has all names, and `QUORATE_FENCING_TOKENS` their
@@ -35,7 +35,7 @@ holds the lock and runs COMMAND. If one is killed, the other stops COMMAND.
 - **Container:** as process 1, `quorate` also reaps orphans.
 - **systemd:** set `KillMode=mixed`, or COMMAND gets every TERM twice.
 
-COMMAND can still run without its lock for a moment: after the whole computer or container was paused, if all
+COMMAND can still run without its lock for a moment: after the whole host or container was paused, if all
 processes of `quorate` are killed at once, or if COMMAND runs as another user and cannot be stopped. So the
 resource that COMMAND writes to should [check the fencing token](docs/locks.md#fencing).
 
@@ -97,7 +97,7 @@ def run(
     signals that are sent to quorate. If the lock is lost while COMMAND runs, COMMAND gets TERM, and KILL
     after the grace period.
 
-    The wait for the lock has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    Without --timeout, it waits for the lock indefinitely. The exit code is that of COMMAND, or 4
     if the lock was not obtained, or 8 if it was lost.
 
     Parameters
@@ -111,7 +111,7 @@ def run(
     no_wait
         Give up at once if another session holds the lock.
     session_timeout
-        If this computer fails, others get the lock after this long.
+        If this host fails, others get the lock after this long.
     grace
         Time from TERM to KILL if the lock is lost.
     """

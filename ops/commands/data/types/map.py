@@ -218,7 +218,7 @@ async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Secon
 async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
     """Wait until a key exists, and print its value.
 
-    The wait has no time limit unless --timeout sets one.
+    Without --timeout, it waits indefinitely.
     """
     value = (await entries.wait_for([key]))[key]
     return Answer({"key": key, "value": value}, show(value))

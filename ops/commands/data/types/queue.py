@@ -78,7 +78,7 @@ async def poll(queue: Queue) -> Answer | None:
 async def take(queue: Queue) -> Answer | None:
     """Remove the first element, and print it; wait for one if the queue is empty.
 
-    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed.
+    Without --timeout, it waits indefinitely. Exit code 4: the timeout expired.
     """
     return _element(queue, await queue.take())
 

@@ -44,7 +44,7 @@ def run(
     signals that are sent to quorate. If the permit is lost while COMMAND runs, COMMAND gets TERM, and KILL
     after the grace period.
 
-    The wait for a permit has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    Without --timeout, it waits for a permit indefinitely. The exit code is that of COMMAND, or 4
     if no permit was obtained, or 8 if it was lost.
 
     Parameters
@@ -57,7 +57,7 @@ def run(
     no_wait
         Give up at once if too few permits are free.
     session_timeout
-        If this computer fails, others get the permit after this long.
+        If this host fails, others get the permit after this long.
     grace
         Time from TERM to KILL if the permit is lost.
     """

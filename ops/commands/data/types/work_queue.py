@@ -108,7 +108,7 @@ def run(
 
     Example: quorate work-queue run thumbnails -- sh -c 'convert "$QUORATE_TASK" -resize 200 small.png'
 
-    If COMMAND exits with code 0, the task is completed, else it is tried again later. If this computer fails,
+    If COMMAND exits with code 0, the task is completed, else it is tried again later. If this host fails,
     or a signal such as TERM ends COMMAND, another worker gets the task. A worker that never ends calls this
     command in a loop.
 
@@ -116,7 +116,7 @@ def run(
     QUORATE_FENCING_TOKEN, QUORATE_NAME and QUORATE_SESSION. It receives the signals that are sent to quorate.
     If the task is lost while COMMAND runs, COMMAND gets TERM, and KILL after the grace period.
 
-    The wait for a task has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    Without --timeout, it waits for a task indefinitely. The exit code is that of COMMAND, or 4
     if there was no task, or 8 if it was lost.
 
     Parameters
@@ -124,7 +124,7 @@ def run(
     retry_in
         Time until the task is tried again if COMMAND fails.
     session_timeout
-        If this computer fails, another worker gets the task after this long.
+        If this host fails, another worker gets the task after this long.
     grace
         Time from TERM to KILL if the task is lost.
     """
