@@ -2,7 +2,7 @@
 
 - ``client/`` and ``session/``: the client on trio and asyncio, and its session without input or output
 - ``blocking/``: the client for threads
-- ``wire/``: the client protocol; ``grpc/``: the server's end of gRPC
+- ``wire/``: the client protocol
 - ``links/``: connections and their bytes; ``tls/``: certificates and TLS
 - ``shardmap.py``, ``slots.py``, ``ring.py``: which group and which nodes have a key
 - ``addresses.py``: cluster URLs and other addresses; ``tokens.py``: the credentials of users

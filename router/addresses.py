@@ -19,7 +19,7 @@ PORT: Final = 7400
 """The default port."""
 ADDRESSES_MAX: Final = 64
 ANY_IPV6: Final = ipaddress.IPv6Address("::")
-"""A server that listens here listens on all addresses of the computer."""
+"""A server that listens here listens on all addresses of the host."""
 _FILES: Final = ("ca", "cert", "key")
 _OPTIONS: Final = (*_FILES, "token_file")
 

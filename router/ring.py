@@ -10,7 +10,7 @@ groups doubles. After single groups came and went, some groups hold several part
 hash chose the owners, 6 of 16 groups would have none of 16 partitions. A map would then need several times as
 many partitions to use all groups, and fewer calls of a moment would share a record.
 
-The result depends only on the arguments, so it is the same on every computer.
+The result depends only on the arguments, so it is the same on every host.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ _PRIMITIVE: Final = struct.Struct(">HQ")
 def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
     """The slot of a name's catalog row, which also holds a primitive without partitions.
 
-    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8. Of names that lie together
+    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8. Of co-located names
     it has only their key and the separator.
     """
     if SEPARATOR in name:

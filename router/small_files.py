@@ -1,4 +1,4 @@
-"""Reads small files of people, such as certificates and tokens, also while the program runs."""
+"""Reads small files that users provide, such as certificates and tokens, also while the program runs."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ TOKEN: Final = "QUORATE_TOKEN"
 TOKEN_FILE: Final = "QUORATE_TOKEN_FILE"
 """The one with the path of a token's file."""
 PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
-"""The one that permits sending a token without TLS to another computer."""
+"""The variable that permits sending a token without TLS to another host."""
 TOKEN_BYTES_MAX: Final = 200
 _BEARER: Final = b"bearer "
 HEAD: Final = "quorate"
@@ -139,7 +139,7 @@ class TokenSource:
 
 
 def is_loopback(address: str) -> bool:
-    """Whether ``host:port`` can be reached from this computer only."""
+    """Whether ``host:port`` can be reached from this host only."""
     try:
         host, _ = split_address(address)
     except ValueError:

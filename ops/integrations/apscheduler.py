@@ -300,7 +300,7 @@ class JobStore(BaseJobStore):
         return [claim.job for claim in due]
 
     def get_next_run_time(self) -> datetime | None:
-        """Returns when the scheduler has to look again. An error here would end the scheduler's thread, so it
+        """Returns when the scheduler has to wake up. An error here would end the scheduler's thread, so it
         does not call the cluster."""
         if self._scheduler is None:
             self._shared.call(lambda _: self._read_changes())
@@ -311,7 +311,7 @@ class JobStore(BaseJobStore):
         return min(times, default=None)
 
     def start(self, scheduler: Any, alias: str) -> None:
-        """Has the scheduler say when it pauses, or removes the store without shutting it down."""
+        """Listens for a pause of the scheduler, and for the store's removal without a shutdown."""
         super().start(scheduler, alias)
         if scheduler is not None:
             scheduler.add_listener(self._on_event, EVENT_SCHEDULER_PAUSED | EVENT_JOBSTORE_REMOVED)

@@ -28,7 +28,7 @@ BUSY: Final = 75
 LENIENT_S: Final = 1.0
 """With ``outage_is_miss``, this stands for the connection timeout; see ``outages``."""
 REMOVALS: Final = 1000
-"""Those of ``delete_many`` that are under way at a time."""
+"""The removals of ``delete_many`` that are under way at a time."""
 _BETWEEN_URLS: Final = re.compile(r"[;,]\s*(?=[\w+]+://|$)")
 _URL: Final = re.compile(r"([\w+]+://)?([^/?#]*)(.*)", re.DOTALL)
 """The scheme, the addresses, and the rest."""

@@ -56,7 +56,7 @@ class _Question:
 
 
 class Outage:
-    """What a process knows of an outage. Any thread may call the methods."""
+    """Detects an outage of one client's cluster. Any thread may call the methods."""
 
     def __init__(self, client: Client, name: str) -> None:
         self._client: Final = client

@@ -1,6 +1,6 @@
 """Stores values of up to 64 MiB in parts. Their *owner*, an entry or a message, has only a reference.
 
-The parts lie in a sorted map:
+The parts are in a sorted map:
 
 | key | value |
 |---|---|
@@ -13,7 +13,7 @@ A writer puts the parts under its session, so they go if it dies. Then it puts t
 owner's time to live, writes the owner, and renames the note. So a reference never precedes its parts. Parts
 never change, so a reader gets the whole value or none.
 
-Whoever removes an owner removes its parts. If that program dies in between, a sweep does it. A sweep also
+A program that removes an owner removes its parts. If it dies in between, a sweep does it. A sweep also
 renames a note that has been new for too long. That fences its writer, whose call then fails.
 """
 
@@ -45,7 +45,7 @@ MARGIN_S: Final = 10.0
 NEW_S: Final = 60.0
 """The time that a writer has from its note to its owner."""
 _MARK: Final = b"N.parts "
-"""Begins a reference. It is also a pickle of None, so the caches of former releases see a miss."""
+"""Begins a reference. It is also a pickle of None, so the caches of older releases see a miss."""
 
 Owner = dict[str, Any]
 """``map`` and ``key``; or ``queue`` and, once it is known, ``task``, whose value has the field ``parts``."""
@@ -263,5 +263,5 @@ class LargeMap:
         return self.map.set_ttl(key, ttl, timeout=timeout)
 
     def discard_replaced(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
-        """Removes the parts of former values, after these keys were changed in the map itself; None: all."""
+        """Removes the parts of old values, after these keys were changed in the map itself; None: all."""
         self.parts.discard_unused(lambda owner: keys is None or owner["key"] in keys, timeout=timeout)

@@ -1,4 +1,4 @@
-"""The proxy's socket. It has no TLS, so only this computer may reach it."""
+"""The proxy's socket. It has no TLS, so only this host may reach it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _tcp(address: str) -> socket.socket:
     if number is None or not number.is_loopback:
         raise UsageError(
             f"--listen {address}: the proxy has no TLS, so use 127.0.0.1, [::1] or unix:PATH; "
-            "`quorate serve --grpc` serves other computers"
+            "`quorate serve --grpc` serves other hosts"
         )
     family = socket.AF_INET if number.version == 4 else socket.AF_INET6
     return socket.create_server((str(number), port), family=family, backlog=socket.SOMAXCONN)
@@ -61,7 +61,7 @@ def _unix(name: str) -> Iterator[socket.socket]:
         opened.bind(name)
         own = path.stat()
         try:
-            path.chmod(0o600)  # Nobody can connect before it listens.
+            path.chmod(0o600)  # No client can connect before it listens.
             opened.listen(socket.SOMAXCONN)
             yield opened
         finally:

@@ -39,7 +39,7 @@ _PROGRAM: Final = Caller("")
 
 
 class _SecretGate(Gate):
-    """Has one secret in place of users. All programs that know it count as one caller."""
+    """Checks one secret in place of users. All programs that know it count as one caller."""
 
     def __init__(self, secret: bytes) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The secret that callers show. Whoever has it acts with the proxy's certificate and token."""
+"""The secret that callers show. A caller that has it acts with the proxy's certificate and token."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CHARS_MAX: Final = 1024
 
 
 def find_secret(file: str | None) -> bytes:
-    """That of ``file``, or else of the variables. Creates a file that is missing. Raises Failure."""
+    """Reads ``file``, or else the variables. Creates a file that is missing. Raises Failure."""
     if not file and os.environ.get(VARIABLE):
         return _checked(os.environ[VARIABLE], f"${VARIABLE}")
     file = file or os.environ.get(FILE_VARIABLE)

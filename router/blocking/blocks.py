@@ -1,5 +1,5 @@
-"""What a task of the client's thread does for another thread while that one goes on: it stays in an
-``async with`` block, or takes items from an ``async for``."""
+"""Tasks of the client's thread that work for another thread while that one goes on: they stay in an
+``async with`` block, or take items from an ``async for``."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Block:
         self._is_taken_away = False
         """Whether another client has ended what the block holds."""
         self.value: Any = None
-        """What ``async with`` gave."""
+        """The value that ``async with`` gave."""
         self.error: Exception | None = None
         """Why the block has ended, if it was not left; or what leaving it raised."""
 
@@ -144,7 +144,7 @@ class Feed:
         self._is_ahead: Final[bool] = getattr(source, "MAY_WAIT", True)
         """Whether items may wait for a thread."""
         self._delivery: Final = Delivery()
-        """What the last item was granted by, unless items may wait."""
+        """The call that granted the last item, unless items may wait."""
         self._waiting = 0
         """The number of threads that wait for an item."""
         self._asking = trio.CancelScope()

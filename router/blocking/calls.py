@@ -27,7 +27,7 @@ AT_ONCE_SECONDS: Final = 2.0
 
 @runtime_checkable
 class Releasable(Protocol):
-    """What a call may be granted, such as a lock."""
+    """A grant, such as a lock."""
 
     async def release(self) -> Any:
         """Ends the grant."""
@@ -80,7 +80,6 @@ class Call:
         self.result: Any = None
         self.error: BaseException | None = None
         self.delivery: Final = Delivery()
-        """What the call was granted."""
         self.has_begun = False
         self.is_over = False
         self.is_taken = False
@@ -146,7 +145,7 @@ class Call:
         return self.finished.acquire(timeout=seconds)
 
     def outcome(self) -> Any:
-        """What the caller gets."""
+        """The result as the caller gets it."""
         return self.result if self.made is None else self.made(self.result)
 
     def is_wanted(self) -> bool:

@@ -44,7 +44,7 @@ BUSY_SECONDS: Final = 2.5
 """How long a caller that gives up waits for each answer of the client's thread. That takes a second at most,
 unless a callback holds the thread up. The call is then withdrawn later."""
 IDLE_SECONDS: Final = 1.0
-"""How often a client that the program has dropped looks whether it still holds anything."""
+"""How often a client that the program has dropped checks whether it still holds anything."""
 SWEEP_SECONDS: Final = 0.05
 """How soon grants are acknowledged whose callers make no other call."""
 _LOOK_SECONDS: Final = 0.005
@@ -129,7 +129,7 @@ class ClientThread:
         self._token: trio.lowlevel.TrioToken | None = None
         self._stopping: trio.Event | None = None
         self._crash: BaseException | None = None
-        """What ended the thread by mistake."""
+        """The unexpected error that ended the thread."""
         self._failure: Exception | None = None
         """The error that :meth:`fail` got."""
         self.successors: list[ClientThread] | None = None
@@ -225,7 +225,7 @@ class ClientThread:
         self._ended.set()  # trio's own end takes a lock, which a caller of `post` may hold.
 
     async def _finish_writes(self) -> None:
-        """Nobody may look at the futures of writes that closing ends, so it counts them for the log."""
+        """Counts the writes that closing ends, for the log: the program may never check their futures."""
         writes = [call for call in self._running if call.is_submitted_write and self._failure is None]
         with trio.move_on_after(FINISH_SECONDS):
             while writes := [call for call in writes if not call.is_over and call.is_wanted()]:  # noqa: ASYNC110
@@ -329,7 +329,7 @@ class ClientThread:
     def wait(self, call: Call) -> Any:
         """Executes a call and returns its outcome. Raises TimeoutError if it takes too long.
 
-        A call that ends by its time limit, or by an exception in the waiting thread such as
+        A call that ends by its timeout, or by an exception in the waiting thread such as
         KeyboardInterrupt, is withdrawn first. That may take a second.
         """
         self._forbid_own_thread()
@@ -376,7 +376,7 @@ class ClientThread:
         future.add_done_callback(withdraw)
         try:
             self._submit(call)
-        except BaseException:  # A signal's handler has raised, and nobody would get the result.
+        except BaseException:  # A signal's handler has raised, and no caller would get the result.
             future.cancel()
             raise
         return future
@@ -452,7 +452,7 @@ class ClientThread:
         return True
 
     def _error(self, call: Call) -> BaseException | None:
-        """What a call that is over raises; None if it has a result."""
+        """The error of a finished call; None if it has a result."""
         if call.error is not None:
             return call.error.with_traceback(_shortened(call.error))
         return self._too_late(call) if call.scope.cancelled_caught else None
@@ -671,7 +671,7 @@ def _after_fork() -> None:
 
 def _load_for_threads() -> None:
     """Imports what the client's thread would import later. A process that is forked in the middle of an
-    import has half a module, and a lock that nobody releases."""
+    import has half a module, and a lock that no thread releases."""
     for name in (
         "anyio._backends._trio", "encodings.idna", "quorate.primitives.handles.transaction",
         "quorate.router.client.trio_driver",

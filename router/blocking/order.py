@@ -54,7 +54,7 @@ class Turn:
         """``owner`` is a handle or a grant of the async client."""
         key, self.name = split_name(owner._ref.name)
         self.place: Final = (owner._ref.namespace, key or self.name, key is None)
-        """Primitives that lie together share it, since a transaction concerns several of them."""
+        """Co-located primitives share it, since a transaction concerns several of them."""
         self.kind: Final = kind
         self.is_urgent: Final = isinstance(owner, Held)
         """A release must be sent even if its caller gives up, so the calls of a grant never wait here."""

@@ -1,4 +1,4 @@
-"""What the blocking classes share. Each stands for an object of the async client, and hands it the calls."""
+"""Bases of the blocking classes. Each stands for an object of the async client, and hands it the calls."""
 
 from __future__ import annotations
 
@@ -561,7 +561,7 @@ class Items(Remote, Iterator[T]):
     def each(self, callback: Callable[[T], object]) -> None:
         """Calls ``callback`` with each item until the iteration ends. Raises what either of them raises.
 
-        ``client.submit(events.each, callback)`` does so without a thread and without a time limit. The
+        ``client.submit(events.each, callback)`` does so without a thread and without a timeout. The
         callback then runs in the client's thread, so it must be quick and must not wait for the client.
         :meth:`close` ends the iteration. Cancelling the future leaves further items to later calls."""
         items = self._original
@@ -722,7 +722,7 @@ def _is_held(result: Any) -> bool:
 
 
 class ClientBase(Remote):
-    """What the blocking client has besides the calls of the async one."""
+    """The methods of the blocking client that the async one lacks."""
 
     def __init__(self, sessions: Sessions) -> None:
         super().__init__(sessions, lambda opening: opening)

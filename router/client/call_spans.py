@@ -22,7 +22,7 @@ A = TypeVar("A", Answer, Answer | None)
 
 
 def caller_context() -> Callable[[], object] | None:
-    """What makes the present span the current one in another thread's task; None without a span."""
+    """A call that makes the present span the current one in another thread's task; None without a span."""
     if not trace.get_current_span().get_span_context().is_valid:
         return None
     return partial(contexts.attach, contexts.get_current())

@@ -35,7 +35,7 @@ class Listing(NamedTuple):
 
     @property
     def together(self) -> str | None:
-        """The key of the primitives that it lies together with, or None."""
+        """The key that co-locates it with other primitives, or None."""
         return split_name(self.name)[0]
 
     @property

@@ -70,7 +70,7 @@ def connect(
     - ``token``: identifies the client's user. A path, such as ``Path("/run/secrets/quorate")``, is that of a
       file with the token, which is read again for each connection. Default: the environment
       variable ``QUORATE_TOKEN``, or the file that ``QUORATE_TOKEN_FILE`` names.
-    - ``plaintext_token``: permits sending the token to another computer without TLS. Others may read it.
+    - ``plaintext_token``: permits sending the token to another host without TLS. Others may read it.
     - ``tracing``: the share of calls for which OpenTelemetry gets a new trace, from 0 to 1. Calls within a
       sampled span of the program always belong to its trace. Needs the extra ``quorate[telemetry]``. None: no
       call is traced.
@@ -135,7 +135,7 @@ def attach(
 
 
 def tracer_of(share: float) -> CallTracer:
-    """What traces a client's calls. Raises ValueError unless ``share`` is a number from 0 to 1, and
+    """Returns the tracer of a client's calls. Raises ValueError unless ``share`` is a number from 0 to 1, and
     ImportError without OpenTelemetry."""
     try:
         from quorate.router.client import call_spans  # optional, and slow to load
@@ -169,7 +169,7 @@ def _driver_class() -> type[TrioDriver | AsyncioDriver]:
 
 
 class _ClientBlock(AbstractAsyncContextManager["Client"]):
-    """What :func:`connect` returns: the block in which a client is connected."""
+    """The block in which a client is connected, as :func:`connect` returns it."""
 
     def __init__(
         self, driver: Callable[[], ClientDriver], namespace: str, tracer: CallTracer | None
@@ -288,7 +288,7 @@ class Client(Openers):
 
         Raises ``Unavailable`` as soon as every known address has refused, with the reason for each:
         connection refused, unknown host name, or another protocol. Addresses that do not answer are tried
-        until the caller's time limit.
+        until the caller's timeout.
         """
         await self._driver.outcome(self._core.node_requests.reach(self._driver.begin()))
 
@@ -301,7 +301,7 @@ class Client(Openers):
     # --- Primitives that change together ---------------------------------------------------------------
 
     def together(self, key: str, *, namespace: str | None = None) -> Together:
-        """Opens the primitives of ``key``, such as a customer or a shop. They lie in one slot, and move as a
+        """Opens the primitives of ``key``, such as a customer or a shop. They share one slot, and move as a
         whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
 
         A key is a text like a name. Both together have at most 511 bytes."""

@@ -15,7 +15,7 @@ from quorate.router.session.core import SessionCore
 
 
 class Driver(Protocol):
-    """What made the calls: a ``ClientDriver``."""
+    """A ``ClientDriver``, as this module uses it."""
 
     @property
     def core(self) -> SessionCore:
@@ -26,7 +26,7 @@ class Driver(Protocol):
 
 
 class Delivery:
-    """What the calls of one task were granted, until its receiver has it."""
+    """The grants of one task's calls, until their receiver has them."""
 
     __slots__ = ("_grants",)
 
@@ -39,7 +39,6 @@ class Delivery:
         return not self._grants
 
     def keep(self, driver: Driver, call: Call) -> None:
-        """Adds a call that was granted something."""
         self._grants.append((driver, call))
 
     def acknowledge(self) -> None:

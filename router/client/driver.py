@@ -57,7 +57,7 @@ WITHDRAW_ALL_SECONDS: Final = 0.5
 """How much of that the withdrawal of waiting calls may take."""
 SLEEP_MS_MAX: Final = 1000
 """The pump checks the clock at least this often while there are leases, because the event loop's clock may
-stop while the computer sleeps."""
+stop while the host sleeps."""
 QUERIES_A_PART: Final = 128
 """When so many queries were made in one pass of the event loop, they leave before its end. Otherwise client
 and node take turns, and each is idle while the other works. Commands wait: a part would cost a sync."""
@@ -69,7 +69,7 @@ FORKED: Final = (
 
 
 def boottime_ms() -> int:
-    """The time in milliseconds, by a clock that runs while the computer sleeps, if there is one."""
+    """The time in milliseconds, by a clock that runs while the host sleeps, if there is one."""
     return time.clock_gettime_ns(_CLOCK) // 1_000_000
 
 
@@ -108,7 +108,7 @@ class Sleeper(Protocol):
 
 
 Soon = Callable[[Callable[[], object]], bool]
-"""Has a function called by the present task before others run. Returns False if that task does not do it."""
+"""Asks the present task to call a function before other tasks run. Returns False if it will not."""
 
 
 @uninterrupted
@@ -116,12 +116,12 @@ class ClientDriver(ABC):
     """Runs a session core. All methods belong to tasks of one event loop."""
 
     TIMEOUTS: ClassVar[tuple[type[BaseException], ...]] = (TimeoutError,)
-    """What the event loop raises when a time limit ends."""
+    """The event loop's errors for a timeout."""
     dial_tcp: ClassVar[Callable[..., Awaitable[Any]]]
     """Connects to the node at ``host:port``. A second argument has the credentials for TLS."""
 
     def __init__(self, core: SessionCore, clock: Callable[[], int], tell: Tell | None) -> None:
-        """``clock`` returns milliseconds, never goes back and runs while the computer sleeps. ``tell`` is
+        """``clock`` returns milliseconds, never goes back and runs while the host sleeps. ``tell`` is
         called when no node can be reached, and when one can be reached again."""
         self.core: Final = core
         self.clock: Final = clock
@@ -138,7 +138,7 @@ class ClientDriver(ABC):
         """Whether closing leaves the session to expire, since another process may still rely on it."""
         self._links: dict[int, Link] = {}
         self._waiting: dict[Call, Any] = {}
-        """What waits for each call: a task or a future, or a function if the call has a ``token``."""
+        """The waiter of each call: a task or a future, or a function if the call has a ``token``."""
         self._poll_waiters: deque[Sleeper] = deque()
         self._closed: str | None = None
         """Why the client takes no more calls."""
@@ -255,7 +255,7 @@ class ClientDriver(ABC):
         call.is_kept = True
         give_up = GIVE_UP.get()
         if give_up is not None:
-            self._probe(call, give_up)
+            self._detect_wait(call, give_up)
         try:
             answer = await self.outcome(call)
         except QuorateError:
@@ -276,15 +276,15 @@ class ClientDriver(ABC):
         self.core.collect(call)
         return answer
 
-    def _probe(self, call: Call, give_up: Callable[[], object], probe: Call | None = None) -> None:
+    def _detect_wait(self, call: Call, give_up: Callable[[], object], probe: Call | None = None) -> None:
         """Calls ``give_up`` if the group lets ``call`` wait. It has then answered a later command first."""
         if call.done or call.ref is None or (probe is not None and probe.error is not None):
             return
         if probe is not None and probe.slot == call.slot and 0 < call.sequence < probe.sequence:
             give_up()
             return
-        with suppress(ClientClosed, Overloaded):  # The caller's time limit ends the call then.
-            self.follow(self.core.follow_up(self.clock(), call), partial(self._probe, call, give_up))
+        with suppress(ClientClosed, Overloaded):  # The caller's timeout ends the call then.
+            self.follow(self.core.follow_up(self.clock(), call), partial(self._detect_wait, call, give_up))
             self.wake()
 
     async def await_withdrawal(self, withdrawal: Call | None) -> None:
@@ -360,7 +360,6 @@ class ClientDriver(ABC):
         self.wake()
 
     def _tell(self, waiting: Any, call: Call) -> None:
-        """Tells what waits for ``call`` that it has an outcome."""
         if call.token is None:
             self._finish(waiting, call)
         else:
@@ -374,7 +373,7 @@ class ClientDriver(ABC):
             self._cancel_dial(connection)
         for connection, address in out.dial:
             self._open(connection, address)
-        for lease in out.lost:
+        for lease in out.lost:  # Before the group frees its locks: see ``router/session/leases.py``.
             for guard in tuple(lease.watchers):
                 guard.lose()
         waiters, self._poll_waiters = self._poll_waiters, deque()

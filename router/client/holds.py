@@ -38,7 +38,7 @@ NEVER: Final = 1 << 62
 
 
 class Driver(Protocol):
-    """What makes the calls: a ``ClientDriver``."""
+    """A ``ClientDriver``, as this module uses it."""
 
     @property
     def core(self) -> SessionCore:
@@ -49,7 +49,7 @@ class Driver(Protocol):
         """Returns the time in milliseconds."""
 
     def wake(self) -> None:
-        """Has the pump run."""
+        """Runs the pump soon."""
 
     def follow(self, call: Call, tell: Callable[[Call], object]) -> None:
         """Calls ``tell`` with the call when it has an outcome."""
@@ -174,7 +174,7 @@ class Holds:
         self._places: Final[dict[tuple[str, str], list[Place]]] = {}
         """By namespace and name."""
         self._due: Final[dict[Place, None]] = {}
-        """Those that wait for a tick."""
+        """The places that wait for a tick."""
         self._attended: Final[set[Call]] = set()
         self._in_slots: Final[dict[int, int]] = {}
         """Their number in each slot."""
@@ -243,7 +243,6 @@ class Holds:
             call.carry_on = True
 
     def tick(self, now_ms: int) -> None:
-        """Takes the steps that are due."""
         starts = STARTS_A_TICK_MAX
         for place in [place for place in self._due if place.due_ms <= now_ms]:
             if place.has_let_go or not place.lease.clock.is_alive(now_ms):

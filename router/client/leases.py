@@ -1,4 +1,7 @@
-"""Leases as handles use them: the present state, and a guard that cancels a block when the lease is lost."""
+"""Leases as handles use them: the present state, and a guard that cancels a block when the lease is lost.
+
+``router/session/leases.py`` explains why that happens before another client can get the lock.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from quorate.primitives.handles.handle import Cancellable
 from quorate.router.session.leases import SlotLease
 
 Clock = Callable[[], int]
-"""Returns milliseconds of a clock that runs while the computer sleeps."""
+"""Returns milliseconds of a clock that runs while the host sleeps."""
 Guards = dict["LeaseGuard", None]
 """The entered guards of a client, in their order."""
 

@@ -1,4 +1,4 @@
-"""Handles of primitives that lie together."""
+"""Handles of co-located primitives."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.router.client.openers import Openers
 
 
 class Together(Openers):
-    """Opens primitives that lie together, so that :meth:`transact` can change them at once; see
+    """Opens co-located primitives, so that :meth:`transact` can change them at once; see
     :meth:`Client.together`.
 
     Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
@@ -23,7 +23,7 @@ class Together(Openers):
         super().__init__(opener.namespace if namespace is None else namespace)
         self._opener: Final = opener
         self.key: Final[str] = check_name(key, KEY)
-        """What the primitives have in common, in NFC."""
+        """The key that the primitives share, in NFC."""
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""

@@ -1,4 +1,4 @@
-"""The method ``transact`` of clients, and of names that lie together."""
+"""The method ``transact`` of clients, and of co-located primitives."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ def plain_reason(error: OSError) -> str:
 QUEUE_BYTES_MAX: Final = 64 << 20
 """A connection is lost when more unsent data than this waits, because the other end does not read."""
 SILENCE_S: Final = 40
-"""A connection ends after this long without an acknowledgement from the other computer."""
+"""A connection ends after this long without an acknowledgement from the other host."""
 NO_ANSWER: Final = "no answer (the host is down, or a firewall drops the packets)"
 NO_RESOLVER: Final = "the name server does not answer"
 REFUSED: Final = plain_reason(OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED)))
@@ -45,7 +45,7 @@ _WANTED: Final = (
     # For unacknowledged data. Python has no name for the macOS option, which counts seconds.
     ("IPPROTO_TCP", 0x80 if _DARWIN else "TCP_USER_TIMEOUT", SILENCE_S if _DARWIN else SILENCE_S * 1000),
     ("IPPROTO_TCP", "TCP_MAXRT", SILENCE_S),  # the same on Windows
-    # For idle connections: the system probes the other computer.
+    # For idle connections: the system probes the other host.
     ("IPPROTO_TCP", "TCP_KEEPALIVE" if _DARWIN else "TCP_KEEPIDLE", _IDLE_S),
     ("IPPROTO_TCP", "TCP_KEEPINTVL", (SILENCE_S - _IDLE_S) // _PROBES),
     ("IPPROTO_TCP", "TCP_KEEPCNT", _PROBES),
@@ -55,7 +55,7 @@ _OPTIONS: Final[list[tuple[int, int, int]]] = [
     (getattr(socket, level), getattr(socket, option) if isinstance(option, str) else option, value)
     for level, option, value in _WANTED if not isinstance(option, str) or hasattr(socket, option)
 ]
-"""Those that this system has, by their numbers."""
+"""The options that this system has, by their numbers."""
 
 
 class HasSocketOptions(Protocol):
@@ -201,7 +201,7 @@ def _joined(reasons: dict[str, str]) -> str:
 
 
 def delivered_bytes(descriptor: int) -> int:
-    """How many bytes of a TCP connection the other computer has acknowledged; 0 if that is unknown. Only
+    """How many bytes of a TCP connection the other host has acknowledged; 0 if that is unknown. Only
     Linux tells it."""
     option = getattr(socket, "TCP_INFO", None)
     if option is None or descriptor < 0 or not sys.platform.startswith("linux"):

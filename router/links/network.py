@@ -108,7 +108,7 @@ class Network(Transfer, Protocol):
 
     async def listen(self, host: str, port: int) -> Sequence[trio.abc.Listener[Any]]:
         """Listens at an address. Every accepted stream is a :class:`NetworkStream`. ``::`` means all
-        addresses of the computer, IPv4 included. Raises ``OSError``."""
+        addresses of the host, IPv4 included. Raises ``OSError``."""
 
 
 def host_of(stream: NetworkStream) -> str:

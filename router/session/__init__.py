@@ -1,18 +1,23 @@
 """The client's session as a state machine without input or output.
 
-- ``core.py``: ``SessionCore``, which the driver calls. Start reading here.
+Start with ``SessionCore`` in ``core.py``, which the driver calls. These modules open with a theory of
+operation, and each names the node's side of it:
+
+- ``registrations.py``: why a command takes effect once, however often the client sends it
+- ``leases.py``: why a holder learns of a lost lock before another client can get it
+- ``joins.py``: why both still hold when a slot moves; ``former_moves.py``: the same below feature level 8
+- ``watches.py``: why a watch neither misses nor repeats an event
+
+The other modules:
+
 - ``calls.py``, ``dispatcher.py``: calls, and their way from start to outcome
 - ``names.py``, ``catalog.py``: resolving names; deleting and listing primitives
-- ``groups.py``, ``registrations.py``, ``slot_commands.py``, ``pipelines.py``: commands and queries for one
-  group, sent exactly once in effect
-- ``joins.py``: slots that have moved to another group; ``former_moves.py``: the same below level 8
-- ``leases.py``, ``keepalives.py``: leases, and how they are renewed
-- ``reads.py``: queries that any replica may answer
-- ``watches.py``, ``streams.py``, ``held_answers.py``: watches, their event streams, and answers that wait for
-  events
-- ``connections.py``, ``routes.py``, ``cluster.py``: connections to nodes, the route to each group, and the
-  shard map
-- ``denials.py``: what happens when the cluster refuses the client's token
+- ``groups.py``, ``slot_commands.py``, ``pipelines.py``: the calls of one group, and the commands of one slot
+- ``keepalives.py``: renewing leases
+- ``reads.py``: follower reads
+- ``streams.py``, ``held_answers.py``: a watch's buffers, and answers that wait for events
+- ``connections.py``, ``routes.py``, ``cluster.py``: connections, the route to each group, and the shard map
+- ``denials.py``: retrying when the cluster refuses the client's token
 - ``node_requests.py``: status and admin requests, which any node answers
-- ``settings.py``: time limits, size limits and backoff
+- ``settings.py``: timeouts, size limits and backoff
 """

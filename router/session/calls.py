@@ -40,8 +40,6 @@ _DEAD_MIN: Final = 32
 
 
 class CallKind:
-    """Kinds of calls."""
-
     COMMAND: Final = 1
     QUERY: Final = 2
     REGISTER: Final = 3
@@ -129,7 +127,7 @@ class Call:
     )
 
     def __init__(self, kind: int, type: int, op: int, args: bytes, body: bytes) -> None:
-        # What is asked.
+        # The request.
         self.kind: Final = kind
         self.type: Final = type
         self.op: Final = op
@@ -172,9 +170,9 @@ class Call:
         self.replica_read: ReplicaRead | None = None
         """Only a query that began at one of those levels has it."""
 
-        # For commands: the number, the record that carries it, and the withdrawal.
+        # For commands: the sequence, the record that carries it, and the withdrawal.
         self.incarnation = 0
-        """That of the pipeline which has numbered the command."""
+        """That of the pipeline which gave the command its sequence."""
         self.sequence = 0
         self.answered = False
         """Whether the group has answered the sequence number."""
@@ -211,7 +209,6 @@ class Call:
         self.error: Exception | None = None
 
     def finish(self, answer: Answer | None, error: Exception | None = None) -> None:
-        """Sets the outcome."""
         self.done = True
         self.answer = answer
         self.error = error
@@ -242,7 +239,7 @@ class Call:
             self.link.answered(self.request)
 
     def command_record(self, head: bytes, acknowledged: int, exceptions: tuple[int, ...]) -> bytes:
-        """Encodes the command's record, or a no-op with the same number if the call was cancelled. ``head``
+        """Encodes the command's record, or a no-op with the same sequence if the call was cancelled. ``head``
         comes from :func:`records.command_head`."""
         type_, op, args, body = self.type, self.op, self.args, self.body
         if self.is_cancelled:
@@ -262,7 +259,7 @@ class Call:
         )
 
     def may_follow(self, call: Call) -> bool:
-        """Whether this call may follow ``call`` in one record, given successive numbers."""
+        """Whether this call may follow ``call`` in one record, given successive sequences."""
         return not self.deferred and not self.is_cancelled and not self.is_alone and self.op == call.op and (
             self.primitive == call.primitive and self.partition == call.partition and self.type == call.type
         )
@@ -279,7 +276,7 @@ class QueryEncoder:
     def __init__(self) -> None:
         self._header = b""
         self._fields = (-1, 0, 0, 0, 0, 0, 0, 0, 0, 0)
-        """What ``_header`` was made of."""
+        """The arguments from which ``_header`` was made."""
 
     def encode(self, call: Call, epoch: int, bound: int = 0) -> bytes:
         """The record of a query, for its consistency level."""
@@ -323,12 +320,10 @@ class CallQueue:
         return [call for call in self._front[::-1] + self._back if not call.is_cancelled]
 
     def push(self, call: Call) -> None:
-        """Appends a call."""
         call.queue = self
         self._back.append(call)
 
     def push_front(self, call: Call) -> None:
-        """Puts a call in front of all others."""
         call.queue = self
         self._front.append(call)
 
@@ -355,7 +350,6 @@ class CallQueue:
         return call
 
     def drain(self) -> list[Call]:
-        """Removes and returns all calls."""
         calls = self._alive()
         for call in calls:
             call.queue = None
@@ -434,7 +428,7 @@ class IdleRow(NamedTuple):
 
 
 class SessionContext:
-    """What all parts of a session share, and where they report results."""
+    """The state that all parts of a session share, and where they report results."""
 
     __slots__ = (
         "_first_epochs", "_incarnation", "finished", "has_level_of_holds", "has_many_waits", "has_moved",

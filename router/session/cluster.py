@@ -47,7 +47,7 @@ class ClusterUpdates:
         """From the last WELCOMEs."""
 
     def seen(self) -> Seen | None:
-        """What to tell a node in a greeting. The node of a database checks that it has lost none of it."""
+        """The revisions for a greeting. The node of a database checks that it has lost none of it."""
         if self._cluster_id is None or not self._connections.routes.is_of_one_node:
             return None
         groups = sorted(self._dispatcher.groups.values(), key=lambda group: -group.used_ms)
@@ -76,7 +76,7 @@ class ClusterUpdates:
 
     def _on_successor(self, now_ms: int, cluster_id: bytes) -> None:
         """The cluster was restored from a backup, or made of one survivor. Sessions have ended there, and it
-        may lack what the former cluster has acknowledged. Revisions go on above the former ones."""
+        may lack what its predecessor has acknowledged. Revisions go on above the predecessor's."""
         self._cluster_id = cluster_id
         # The backup may be of a lower level.
         self._context.has_level_of_holds = self._context.has_many_waits = False

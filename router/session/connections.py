@@ -118,7 +118,7 @@ class Connections:
         self._token: Final = token
         self.routes: Final = Routes(addresses, random, settings)
         self.wake_ms = 0
-        """When the core has to look at its timers again."""
+        """When the core has to check its timers again."""
         self.settings: Final = settings
         self._name: Final = name
         self._out: dict[int, list[bytes]] = {}
@@ -160,7 +160,6 @@ class Connections:
     # --- Sending ------------------------------------------------------------------------------------
 
     def send(self, link: NodeLink, frame: bytes) -> None:
-        """Sends a whole frame."""
         self._out.setdefault(link.connection, []).append(link.protocol.sending(frame))
 
     def fill(self, now_ms: int, group: RequestSource, link: NodeLink) -> bool:
@@ -217,7 +216,6 @@ class Connections:
         self.send(link, encode_hello(self._name, token=token, seen=seen))
 
     def close(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
-        """Closes a connection and forgets it."""
         self._close.append(link.connection)
         self.drop(now_ms, link, error)
 
@@ -283,7 +281,7 @@ class Connections:
             self.wake_by(link.heard_ms + quiet_ms)
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts time limits, because the process was paused."""
+        """Restarts timeouts, because the process was paused."""
         for link in self.routes.links.values():
             link.heard_ms = now_ms
 

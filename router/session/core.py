@@ -1,7 +1,7 @@
 """The client's session without input or output: calls and received bytes go in, bytes to send and outcomes
 come out.
 
-The driver reports events with the present time, in milliseconds of a clock that runs while the computer
+The driver reports events with the present time, in milliseconds of a clock that runs while the host
 sleeps (``CLOCK_BOOTTIME``). Then it calls :meth:`SessionCore.poll`, which returns everything that the driver
 has to do. The core never blocks, reads no clock, and keeps no more than its settings allow.
 """
@@ -55,11 +55,11 @@ _OVERLOADED_MAX: Final = 8
 _UPGRADE_SENDS_MAX: Final = 5
 """How often it sends a call that needs an upgrade: a leader may learn of one a little late."""
 _PROGRESS_BYTES: Final = 4096
-"""Less is no progress of an upload: the computer of a frozen node still acknowledges keepalives."""
+"""Less is no progress of an upload: the host of a frozen node still acknowledges keepalives."""
 
 
 class Output:
-    """What the driver has to do now, in this order."""
+    """The driver's work after a poll, in this order."""
 
     __slots__ = ("close", "dial", "finished", "frames", "lost", "wake_ms", "watches")
 
@@ -119,8 +119,7 @@ class SessionCore:
         """For each group that has stalled: until when another stall counts as a repetition. The client waits
         longer after each repetition."""
         self.delivered: Callable[[int], int] | None = None
-        """Set by the driver: how many bytes of a connection the other computer has acknowledged; 0 if that is
-        unknown."""
+        """Set by the driver: how many bytes of a connection its node has acknowledged; 0 if unknown."""
         self._closing = False
         self._last_map: Call | None = None
         """The last request for the shard map, when the client closes."""
@@ -252,7 +251,6 @@ class SessionCore:
 
     @property
     def is_connected(self) -> bool:
-        """Whether any node is connected."""
         return bool(self._routes.nodes)
 
     @property
@@ -284,6 +282,7 @@ class SessionCore:
         lease = self.slot_lease(call.slot)
         if lease is None or not lease.clock.is_alive(now_ms):
             return False
+        # The slot may have a new row by now, whose lease does not cover this grant.
         return self.groups[GroupId(lease.clock.group)].pipeline(call.slot).incarnation == call.incarnation
 
     def position(self, ref: Reference) -> Position | None:
@@ -306,7 +305,6 @@ class SessionCore:
     # --- Connections --------------------------------------------------------------------------------
 
     def connected(self, now_ms: int, connection: int) -> None:
-        """A connection is open."""
         link = self._routes.links.get(connection)
         if link is not None:
             try:
@@ -411,7 +409,7 @@ class SessionCore:
                 self.node_requests.map_came(link)
                 if not link.maps_due:
                     link.has_read(link.before_map)
-                self._confirm_awaiting(now_ms)
+                self._confirm_awaiting(now_ms)  # Only now: the moved slots have left their registrations.
             elif kind == FrameKind.KEEPALIVE_REPLY:
                 follows = MOVES in link.protocol.negotiated.features
                 if not self._keepalives.replied(now_ms, items, self.groups, self._dirty, follows=follows):
@@ -447,6 +445,7 @@ class SessionCore:
             group = groups[GroupId(call.group)]
             if revision > group.seen:
                 group.seen = revision
+            # A group that refuses a slot says nothing about that slot's revisions.
             if revision > group.seen_of_all and reader.code != Code.WRONG_SLOT:
                 group.saw_beyond(call.slot, revision)
             if call.batch_size > 1 and not reader.is_part:
@@ -482,14 +481,13 @@ class SessionCore:
     def _answered(
         self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer
     ) -> None:
-        """Handles the answer to a call's last request."""
         if call.read:
             self._dispatcher.route(now_ms, self._reads.answered(now_ms, link, call, answer))
             return
         code = answer.code
         if code > Code.CONDITION and (
             code in MISROUTED
-            or (code == Code.OVERLOADED and not answer.revision)
+            or (code == Code.OVERLOADED and not answer.revision)  # With one, it is the command's outcome.
             or (code == Code.UPGRADE_NEEDED and call.sends < _UPGRADE_SENDS_MAX)
         ):
             self._misrouted(now_ms, link, group, call, answer)
@@ -591,7 +589,7 @@ class SessionCore:
             self.watches.resolved(now_ms, call)
 
     def _reset_timeouts(self, now_ms: int) -> None:
-        """Restarts all time limits. The process was paused, so answers may have arrived that it has not read
+        """Restarts all timeouts. The process was paused, so answers may have arrived that it has not read
         yet."""
         self._connections.reset_timeouts(now_ms)
         self._reads.reset_timeouts(now_ms)
@@ -619,7 +617,7 @@ class SessionCore:
             return True
         if link is not group.link:
             if group.link is not None:
-                group.rewind()
+                group.rewind()  # New commands must not overtake those on the previous connection.
             group.link = link
             group.hasten_keepalives(now_ms)
         return self._connections.fill(now_ms, group, link)
@@ -655,7 +653,7 @@ class SessionCore:
 
     def _tick_uploads(self, now_ms: int, link: NodeLink) -> None:
         """A node cannot answer what it has not received. So while large requests make progress, restarts the
-        time limits of the connection and of the calls behind them."""
+        timeouts of the connection and of the calls behind them."""
         if now_ms >= link.heard_ms + self.settings.probe_ms:
             self._connections.bypass(now_ms, link)  # It should be up before keepalives need it.
             self._connections.probe(now_ms, link)  # Its answer tells that the uploads have ended.

@@ -56,7 +56,7 @@ class Dispatcher:
         self._deferred: Final[dict[tuple[str, str, bytes | None], int]] = {}
         """The number of deferred calls under way, by namespace, name and key."""
         self._inherited: Final[dict[int, tuple[int, int]]] = {}
-        """By moved slot: what the client had seen of its former owner, and of the new one at that time."""
+        """By moved slot: what the client had seen of its previous owner, and of the new one at that time."""
 
     def make(
         self, kind: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
@@ -104,7 +104,6 @@ class Dispatcher:
         return call
 
     def forget(self, call: Call) -> None:
-        """Counts one call less."""
         self._calls -= 1
         self._bytes -= call.size
         ref = call.ref
@@ -149,7 +148,7 @@ class Dispatcher:
 
     def moved(self, now_ms: int, previous: ShardMap, present: ShardMap, moved: frozenset[int]) -> None:
         """Moves calls after slots went to other groups. Whichever replica serves a moved slot has all that
-        the client saw there, so reads go on with what the client has seen of the new owner. The former
+        the client saw there, so reads go on with what the client has seen of the new owner. The previous
         owner's revisions count only for positions, until the new owner has answered."""
         self.context.has_moved = self.context.has_moved or bool(moved)
         for slot in moved:

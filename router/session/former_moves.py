@@ -1,9 +1,24 @@
-"""How a client follows slots in a cluster below level 8, whose groups know no JOIN.
+"""How a client follows slots in a cluster below feature level 8, whose groups know no JOIN.
 
-The commands of a slot that has moved go on under the same session number, and the slot has a lease of its
-own: a registration that came with it. The client keeps that while it may need the number in the slot again,
-see :meth:`MovedRegistration.is_wanted`. If the slot returns later, a probe finds out whether the number is
-free there. If it is not, the client registers anew, and loses what it holds in the group.
+Read ``joins.py`` first. In this module a *number* is always a session number, which a group gives to a
+registration. Commands have *sequences*.
+
+Without JOIN, the client names its row in a slot by the session number under which it began that row. After a
+move, the slot's commands go on under that number, and the client renews the row's lease separately: see
+:class:`MovedRegistration`. Once the slot is idle, the client lets the row expire, and uses its own
+registration with the target.
+
+The trap is that a session number can occur twice in one slot: the slot returns to its first group, or two
+groups give out the same number. The client would begin at sequence 1 again. If the old row is still there,
+the group takes that command for a repetition, and never applies it. So the client remembers the numbers that
+it has used in each slot. Before it reuses one, it sends a *probe*, a no-op with sequence 1:
+
+- OK at a later revision than any old answer: the old row has expired. The commands follow from sequence 2.
+- An old revision, or ``FORGOTTEN``: the old row has answered. The client gives up the number, and so loses
+  what it holds in the group. It registers again.
+
+To make that rare, the client keeps a moved row alive while the source still has holds under the same number;
+see :meth:`MovedRegistration.is_wanted`. ``tests/models/former_moved_lease.py`` has the rules for the lease.
 """
 
 from __future__ import annotations
@@ -22,18 +37,17 @@ from quorate.router.session.registrations import Event, Registration, Registrati
 from quorate.router.session.slot_commands import Pace
 
 USED_NUMBERS_MAX: Final = 32
-"""The client remembers this many former session numbers for a slot. Groups have long forgotten older ones."""
+"""The client remembers this many session numbers for a slot. Groups have long forgotten older ones."""
 MOVED_KEPT_MAX: Final = 256
-"""If more slots have moved to the group, all join the client's own registration as soon as they are idle,
-because each costs time whenever the client sends something to the group. Keeping some would keep the rows of
-the others from expiring: slots of one move share a lease."""
+"""Above this many moved slots in a group, all idle rows expire, because each costs time whenever the client
+sends to the group. It cannot keep only some: the slots of one move share a lease."""
 
 _READY: Final = RegistrationState.READY
 _LAPSED: Final = RegistrationState.LAPSED
 
 
 class ProbingRegistration(Registration):
-    """A registration that uses no number twice in a slot while a row under it may be there."""
+    """A registration that reuses its session number in a slot only after the old row has expired."""
 
     __slots__ = ()
 
@@ -42,15 +56,15 @@ class ProbingRegistration(Registration):
         return super().renew(now_ms, is_needed)
 
     def probe(self) -> None:
-        """Probes each slot that is about to begin anew under a number that the client has used there before:
-        the slot has returned, or two groups gave the same number. Gives up the number if a probe would not
-        do, since a former command may still arrive, or wait in the slot."""
+        """Probes each slot that is about to begin at sequence 1 under a session number that it has seen."""
         context, used = self._context, self._context.used_numbers
         if not used or context.has_level_of_holds or self.state is not _READY:
             return
         for slot, pipeline in self.active.items():
             if not pipeline.has_sequences and slot in used and self.number in used[slot]:
                 row = used[slot][self.number]
+                # A probe proves nothing if an old command may still wait in the slot, or arrive later. Only a
+                # higher epoch makes the group refuse delayed copies.
                 if row is None or row.epoch >= context.epoch(slot):
                     self.give_up_session_number()
                     return
@@ -59,7 +73,7 @@ class ProbingRegistration(Registration):
     def _applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
         probed = pipeline.probed_revision
         if probed and (answer.code != Code.OK or answer.revision <= probed):
-            pipeline.settle(call)  # The former row is still there.
+            pipeline.settle(call)  # The answer came from the old row's deduplication table.
             if self.state is _READY:
                 self.give_up_session_number()
         else:
@@ -67,9 +81,9 @@ class ProbingRegistration(Registration):
             super()._applied(pipeline, call, answer)
 
     def give_up_session_number(self) -> None:
-        """Stops using the number. The client loses what it holds under it."""
+        """Ends the registration for the client, which loses what it holds under it."""
         is_busy = self.is_busy
-        self._lapse(is_busy)
+        self._lapse(is_reported=is_busy)
         if is_busy:
             self._lose_all_deferred()
         else:
@@ -81,14 +95,14 @@ class ProbingRegistration(Registration):
         if pipeline.has_sequences and not context.has_level_of_holds:
             is_idle = self.state is _READY and pipeline.is_idle and pipeline.has_row
             used = context.used_numbers.setdefault(pipeline.slot, {})
-            used.pop(self.number, None)
+            used.pop(self.number, None)  # It moves to the end, since the oldest is dropped first.
             used[self.number] = IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
             if len(used) > USED_NUMBERS_MAX:
                 del used[next(iter(used))]
         return super()._end_pipeline(pipeline, error)
 
     def remove(self, slot: int) -> list[Call]:
-        """Ends a slot's numbering. Returns the calls that are to be sent under another one."""
+        """Ends a slot's pipeline. Returns the calls that need new sequences."""
         self.hold_back(slot)
         pipeline = self.pipelines.pop(slot, None)
         return [] if pipeline is None else self._end_pipeline(pipeline).waiting.drain()
@@ -113,9 +127,9 @@ class MovedRegistration(ProbingRegistration):
         self.is_surplus = False
         """Whether it is not to be kept while idle, because too many slots have moved."""
         self._source: Registration | None = None
-        """The client's own registration in a former group, which has the number."""
+        """The client's own registration in an earlier group of the slot, which has the same number."""
         self._wanted_until_ms = 0
-        """When to look again whether that still needs the number."""
+        """When to check again whether that still needs the number."""
         self._is_confirmed = False
         """Whether the group has confirmed the lease, so that it knew the registration."""
         self._is_unknown = False
@@ -124,7 +138,7 @@ class MovedRegistration(ProbingRegistration):
 
     def inherit(self, now_ms: int, previous: Registration) -> None:
         """Takes over this registration's slot, which came from another group: its commands, its number and
-        its lease as the former group last confirmed it."""
+        its lease as the source last confirmed it."""
         slot = self.slot
         self._source = previous
         if isinstance(previous, MovedRegistration):
@@ -147,10 +161,10 @@ class MovedRegistration(ProbingRegistration):
         self.rewind_pipeline(pipeline)
 
     def is_wanted(self, now_ms: int) -> bool:
-        """Whether the slot should keep this registration although it is idle. The client may hold something
-        under the same number in the group that the slot came from. If the slot returned there before an
-        abandoned row has expired, its commands could not begin anew under that number, so the client would
-        have to give that up. A registration that is barred from the slot can never begin anew there."""
+        """Whether to keep the row alive although the slot is idle.
+
+        The slot may return to its source before an abandoned row has expired. The probe would then fail, and
+        cost the client what it holds there. A registration in ``barred_in`` can never begin a new row."""
         if now_ms < self._wanted_until_ms:
             return True
         source, pipeline = self._source, self.pipelines.get(self.slot)
@@ -192,7 +206,7 @@ class MovedRegistration(ProbingRegistration):
     def _ended(self) -> None:
         if self.state is _READY and self._may_be_unknown:
             self._is_unknown = True
-            self._lapse(is_reported=False)
+            self._lapse(is_reported=False)  # Nothing was held, so the program has lost nothing.
         else:
             super()._ended()
 
@@ -202,7 +216,7 @@ class MovedRegistration(ProbingRegistration):
             self._refused(pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0))
             return
         # The slot has no row under this number, and the group refuses the other commands, too. Those of
-        # former epochs are refused everywhere. So the number is as good as unused, should the slot return.
+        # earlier epochs are refused everywhere. So the number is as good as unused, should the slot return.
         pipeline.forget_requests()
         for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
             self._refused(pipeline, sent, is_unapplied=True)
@@ -245,10 +259,10 @@ class FormerMoves:
 
     def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
         """Takes over a slot that moved here from ``previous``, which may be this group. Returns the calls
-        that have no number yet, if the slot's numbering ends."""
+        that need new sequences, if the slot's pipeline ends."""
         own, arrived = self.own, previous.moved_in.pop(slot, None)
         if arrived is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
-            return previous.own.remove(slot)
+            return previous.own.remove(slot)  # No command has a sequence, so no row has to be found.
         moved = self.moved_in[slot] = MovedRegistration(own.group, slot, self._context, self._pace)
         moved.inherit(now_ms, arrived or previous.own)
         if arrived is not None:
@@ -268,7 +282,7 @@ class FormerMoves:
 
     def join_moved(self, now_ms: int) -> None:
         """Moves slots that came from other groups to the client's own registration, if nothing depends on the
-        former one any more."""
+        moved one any more."""
         own, used = self.own, self._context.used_numbers
         are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
         for slot, moved in list(self.moved_in.items()):
@@ -276,7 +290,7 @@ class FormerMoves:
                 moved.is_surplus = moved.is_surplus or are_too_many
                 if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
                     continue
-                # Under a number that the slot knows already, new commands would count as former ones.
+                # Under a number that the slot knows already, new commands would count as repetitions.
                 is_used = own.number == moved.number or (slot in used and own.number in used[slot])
                 if is_used and own.state is _READY:
                     continue

@@ -112,13 +112,12 @@ class GroupSession(Pace):
     # --- Calls --------------------------------------------------------------------------------------
 
     def commands_of(self, slot: int) -> SlotCommands:
-        """What has a slot's commands."""
+        """The owner of a slot's pipeline."""
         if self.joins.pipelines and slot in self.joins.pipelines:
             return self.joins
         return self.moved_in[slot] if self.moved_in and slot in self.moved_in else self.own
 
     def registrations(self) -> list[Registration]:
-        """All registrations in the group."""
         return [self.own, *self.moved_in.values()]
 
     def add(self, now_ms: int, call: Call) -> None:
@@ -134,11 +133,10 @@ class GroupSession(Pace):
             commands.hold_back(call.slot)
 
     def pipeline(self, slot: int) -> Pipeline:
-        """The commands of a slot."""
         return self.commands_of(slot).pipeline(slot)
 
     def cancel(self, call: Call) -> Call | None:
-        """Cancels a call. A no-op takes the number of a command that was sent. For a deferred command,
+        """Cancels a call. A no-op takes the sequence of a command that was sent. For a deferred command,
         returns the command that withdraws it."""
         call.is_cancelled = True
         if call.kind == CallKind.QUERY:
@@ -148,7 +146,7 @@ class GroupSession(Pace):
         return self.commands_of(call.slot).withdraw(call)
 
     def collect(self, call: Call) -> None:
-        """The caller has the answer to a call whose answer was kept, so its number may be acknowledged."""
+        """The caller has the answer to a call whose answer was kept, so its sequence may be acknowledged."""
         call.is_kept = False
         if call.answered and self.expects(call):
             self.pipeline(call.slot).settle(call)
@@ -223,7 +221,6 @@ class GroupSession(Pace):
         return self.own.add_commands(now_ms, outgoing)
 
     def drop_query(self, call: Call, answer: Answer, error: Exception) -> None:
-        """Fails a query."""
         self.queries.settle(call)
         self._context.finish(call, answer, error)
 
@@ -254,7 +251,7 @@ class GroupSession(Pace):
     # --- Time ---------------------------------------------------------------------------------------
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts time limits, because the process was paused."""
+        """Restarts timeouts, because the process was paused."""
         if self.waiting_since_ms is not None:
             self.waiting_since_ms = now_ms
         for registration in self.registrations():
@@ -292,7 +289,7 @@ class GroupSession(Pace):
         return sum([weight(call) for call in own if call.size >= LARGE_BYTES])
 
     def _stalled_ms(self, now_ms: int, since_ms: int) -> int:
-        """When to look for an overdue answer. It takes longer while the node has many bytes of this client
+        """When an answer is overdue. It takes longer while the node has many bytes of this client
         to replicate, and copies through another node would only wait behind them on the same links. A node
         that is silent gets no such extra time."""
         link = self.link
@@ -305,7 +302,7 @@ class GroupSession(Pace):
         return stalled_ms + self._large_weight(link) // _SHARED_BYTES_A_MS
 
     def deadline_ms(self, now_ms: int) -> int:
-        """The latest time at which to look at the group again."""
+        """The latest time at which to check the group again."""
         deadline_ms = now_ms + 60_000
         waiting_since_ms = self.waiting_since_ms
         if waiting_since_ms is not None:
@@ -343,7 +340,9 @@ class GroupSession(Pace):
     def slot_refused(self, now_ms: int, call: Call) -> None:
         """The group does not serve the slot of ``call``, and took no notice of it. The slot's calls wait for
         a newer map, or are sent again after a while."""
-        if not call.deferred:  # That may have waited in the log until the slot left.
+        # This copy had no effect, so it does not spoil the proof that a command was sent only once. But a
+        # deferred one may have been applied, and have waited for its grant until the slot left.
+        if not call.deferred:
             call.sends -= 1
         if not self._has_refused:
             self._refused_until_ms = now_ms + self._refusals.next_ms()
@@ -397,7 +396,7 @@ class GroupSession(Pace):
 
     def take_over(self, now_ms: int, slot: int, source: GroupSession) -> list[Call]:
         """Takes over a slot that moved here from ``source``, which may be this group. Returns the calls that
-        have no number yet, if the slot's numbering ends."""
+        need new sequences, if the slot's pipeline ends."""
         if not self._context.has_level_of_holds:
             return self._former_moves.take_over(now_ms, slot, source._former_moves)
         pipeline, lease = source.commands_of(slot).hand_over(slot)
@@ -418,7 +417,6 @@ class GroupSession(Pace):
         self.link = self.waiting_since_ms = None
 
     def lose_leases(self, now_ms: int) -> None:
-        """Gives up all leases early."""
         for registration in self.registrations():
             registration.lose_lease(now_ms)
         self._lose_joins()
@@ -428,7 +426,6 @@ class GroupSession(Pace):
             self.own.add(call)
 
     def leave(self) -> None:
-        """Ends the client's own registration."""
         self._former_moves.end_shared()
         self.own.leave()
 

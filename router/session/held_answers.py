@@ -32,8 +32,6 @@ MOVE_MS: Final = 1000
 
 
 class Held(NamedTuple):
-    """An answer that is held back."""
-
     call: Call
     request: int
     """The request that it answers. The answer is dropped if the call was sent again since."""

@@ -1,12 +1,30 @@
-"""Slots that have moved to a group, and wait to join the client's registration there.
+"""Slots that have moved to a group, and why a command takes effect once when its slot moves.
 
-The client's row in such a slot, with all that it holds, has a lease that nobody renews. The client trusts it
-for as long as the former group had confirmed. Before that time is over, a JOIN passes the row to the client's
-own registration (``primitives/host/moving/joining.py``), and the slot's commands go on with the same numbers.
-The row of an idle slot is left to expire. If the client uses the slot later, a JOIN begins a new incarnation.
+The client's *row* in a slot is its deduplication table there, with all that it holds (``registrations.py``).
+Rows move together with the slot's data, and only one group serves a slot at a time
+(``primitives/host/moving/moves.py``). So the target knows each command that the source has applied. The
+client only has to find its row again, and keep its sequences:
 
-Whatever becomes of a slot here, the client's other slots are not concerned. ``tests/models/moved_lease.py``
-has the rules.
+1. A new shard map shows a higher epoch for the slot. Its pipeline comes here, and sends no commands. In the
+   target, the row has a lease that nothing renews. The client trusts that lease for as long as the source had
+   confirmed (``LeaseClock.successor``).
+2. The client registers with the target, or renews its lease there.
+3. It sends a JOIN, which names the row by its *incarnation*. The row passes to the client's registration
+   (``primitives/host/moving/joining.py``).
+4. That registration takes the pipeline, and repeats the unanswered commands with the same sequences.
+
+For example, the source applies sequence 7 and freezes the slot. The answer is lost, and 8 comes too late. The
+client repeats both after the JOIN. The target returns the stored answer of 7, and applies 8. A delayed copy
+of either names the old epoch, so every group refuses it (``primitives/host/commands.py``).
+
+The trap is a JOIN that finds no row. The target begins an empty one and answers OK, since it cannot tell
+whether the row has expired or never existed. Only the client can: while its lease for the slot holds, the
+row cannot have expired, so no command was applied. Hence an OK counts only within that lease. Once that is
+over, the holds are lost, and unanswered commands fail with ``SessionLost`` instead of being repeated.
+
+An idle slot sends no JOIN, and its row expires. If the client uses the slot later, a JOIN with a higher
+incarnation begins a new row, so that the new sequence 1 is not taken for a repetition. None of this affects
+the client's other slots. ``tests/models/moved_lease.py`` shows that each rule for the lease is needed.
 """
 
 from __future__ import annotations
@@ -27,7 +45,7 @@ from quorate.router.session.slot_commands import Pace, SlotCommands
 
 
 class _Join:
-    """What the client knows of its row in a slot."""
+    """The client's view of its row in a slot."""
 
     __slots__ = ("clock", "number", "request")
 
@@ -35,7 +53,7 @@ class _Join:
         self.clock: Final = clock
         """The lease of the row; None if a new one is to begin."""
         self.number = 0
-        """The registration that may have got a row in the slot; 0 before the first JOIN."""
+        """The session number in the last JOIN, whose registration may have the row; 0 before the first."""
         self.request: Call | None = None
         """The last JOIN, or the END_SESSION of a client that closes."""
 
@@ -81,7 +99,7 @@ class Joins(SlotCommands):
     # --- Coming and going ---------------------------------------------------------------------------
 
     def arrived(self, now_ms: int, pipeline: Pipeline, previous: LeaseClock) -> None:
-        """Takes a slot whose numbering goes on, with its lease as the former group last confirmed it."""
+        """Takes a slot whose sequences go on, with its lease as the source last confirmed it."""
         clock = previous.successor(self.group)
         if pipeline.lease is not None:
             pipeline.lease.follow(clock)
@@ -89,7 +107,7 @@ class Joins(SlotCommands):
         for call in pipeline.calls():
             call.group, call.request = self.group, 0  # An answer that is held back counts no more.
         self._put(pipeline, clock)
-        self._own.keepalive_ms = self.check_ms = now_ms
+        self._own.keepalive_ms = self.check_ms = now_ms  # The JOIN may have to wait for a newer confirmation.
 
     def _begin(self, pipeline: Pipeline, number: int = 0) -> None:
         """Takes a slot in which a new incarnation is to begin."""
@@ -111,12 +129,13 @@ class Joins(SlotCommands):
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
         join = self._joins[slot]
+        # The slot moves on before it has joined. Its lease keeps the deadline that it came with.
         if join.clock is not None and not self._is_orphan(join):
             return self._pop(slot), join.clock
         return self._drop(slot), None
 
     def _drop(self, slot: int) -> Pipeline:
-        """Gives up the client's row in a slot. Returns the calls that are to be numbered anew."""
+        """Gives up the client's row in a slot. Returns the calls that need new sequences."""
         clock, pipeline = self._joins[slot].clock, self._pop(slot)
         if clock is not None:
             clock.lose()
@@ -135,7 +154,7 @@ class Joins(SlotCommands):
             self._begin(pipeline)
 
     def lose_all(self) -> list[Call]:
-        """Gives up all rows, because the session ends. Returns the calls that are to be numbered anew."""
+        """Gives up all rows, because the session ends. Returns the calls that need new sequences."""
         return [call for slot in list(self._joins) for call in self._drop(slot).waiting.drain()]
 
     def leave(self) -> bool:
@@ -149,6 +168,7 @@ class Joins(SlotCommands):
                 join.clock.lose()
             for call in self._end_pipeline(pipeline, client_closed).waiting.drain():
                 self._context.finish(call, None, client_closed())
+            # Ending the client's registration would not free this row, unless it has joined already.
             if is_needed:
                 self._put(Pipeline(slot), None)
                 self._joins[slot].request = end_request(self._context, self.group, pipeline.incarnation, slot)
@@ -221,10 +241,11 @@ class Joins(SlotCommands):
             if call is None:
                 if self._is_closing or own.lease is None or not own.is_ready:
                     continue
-                # The registration's end frees the row, and must not come before the time promised for it.
+                # After the JOIN, the registration's end frees the row. The holder trusts the slot's lease
+                # until the answer comes, so the registration's lease must last at least as long.
                 if join.clock is not None and join.clock.confirmed_ms > own.lease.confirmed_ms:
                     continue
-                join.number = own.number
+                join.number = own.number  # From now on it may have the row, even if no answer comes.
                 call = join.request = self._join_request(self.pipelines[slot])
             del self.active[slot]
             if call.link is None:
@@ -253,6 +274,7 @@ class Joins(SlotCommands):
         own.check_lease(now_ms)
         if answer.code == Code.SESSION_LOST and not self._is_orphan(self._joins[slot]):
             own.reported_gone(now_ms)
+        # CONDITION: the incarnation is over. An OK that comes too late may stand for an empty row.
         if answer.code == Code.CONDITION or self._is_lost(now_ms, self._joins[slot]):
             self._lose(slot)
         elif answer.code == Code.OK:

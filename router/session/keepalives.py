@@ -1,8 +1,9 @@
-"""Keepalives: a numbered frame to each node, for all leases that it confirms.
+"""Keepalives: one numbered frame to each node, for all leases that it confirms; see ``leases.py``.
 
-A confirmation extends a lease from when its keepalive was sent, however late the reply arrives. While slots
-of the session leave a group, its confirmation counts only for those that stay. So the client keeps it until
-it has the shard map that parts them.
+The trap is a slot that leaves the group. The target may serve it already, and knows nothing of keepalives to
+the source. So the source's confirmation must count only for the slots that stay. The client keeps it until
+its shard map shows that the others have left (``joins.py``). Dropping it would be safe, too, but a series of
+moves would then starve the lease.
 """
 
 from __future__ import annotations
@@ -33,8 +34,8 @@ class Keepalives:
         self._sent_ms: dict[int, int] = {}
         self._next = 1
         self._awaiting: dict[tuple[int, ...], int] = {}
-        """The confirmations that wait for a map, as replies name them, each with when its keepalive was sent.
-        """
+        """The confirmations that wait for a map, each with when its keepalive was sent. A key has the group,
+        the session number, the lowest version of that map, and then pairs of a leaving slot and its epoch."""
 
     def due(
         self, now_ms: int, groups: Mapping[GroupId, GroupSession], map_version: int,
@@ -53,7 +54,7 @@ class Keepalives:
             return
         together: dict[int, tuple[NodeLink, list[list[int]]]] = {}
         unanswered: set[int] = set()
-        hurried: set[int] = set()
+        hurried: set[int] = set()  # Connections whose node must not hold the keepalive back.
         for group, registration in alive:
             lease = registration.lease
             if registration.keepalive_ms > soon_ms or lease is None:
@@ -69,7 +70,7 @@ class Keepalives:
                 named = [group.group, lease.number]
                 if MOVES in link.protocol.negotiated.features:
                     named += [registration.slot, map_version]
-                elif registration.slot != GROUP_SLOT:
+                elif registration.slot != GROUP_SLOT:  # This node would take it for another registration.
                     continue
                 together.setdefault(link.connection, (link, []))[1].append(named)
                 if overdue:
@@ -106,7 +107,7 @@ class Keepalives:
                 # Then a registration may be reported as ended because of a slot that left.
                 moving = moving + [item for item in ended if len(item) == 2]
                 ended = [item for item in ended if len(item) != 2]
-            sent_ms = self._sent_ms.get(number)
+            sent_ms = self._sent_ms.get(number)  # None if it is too old to extend any lease.
             for group_id, session, _version, *slot in confirmed:
                 registration = _named(groups, group_id, session, slot)
                 if registration is not None and sent_ms is not None:
@@ -147,7 +148,7 @@ class Keepalives:
                 if has_left and shard_map.version >= named[2]:
                     registration.lease.confirm(now_ms, sent_ms)
                 elif sent_ms > registration.lease.confirmed_ms and registration.is_ready:
-                    continue
+                    continue  # It may still count with a later map.
             del self._awaiting[named]
 
 

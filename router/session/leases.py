@@ -1,8 +1,32 @@
-"""A client's lease with one group, judged by the client's own clock.
+"""A client's lease with one group, and why a holder learns of a lost lock before another client gets it.
 
-The lease runs from when the client *sent* the request that the group confirmed, less a margin for clock
-drift. So it ends here before it can end at the group. Every use checks the clock: after a process was paused,
-its leases are lost before it can act on them. A lost lease stays lost.
+Locks and other holds belong to a registration (``registrations.py``). The group frees them when its leader
+has not heard from the client for the session timeout (``shards/replica/group/leases.py``). That client may be
+partitioned, so no message can warn it. It keeps a deadline of its own instead, which is always the earlier
+one. With a timeout of 10 s:
+
+     0.0 s   the client sends a keepalive (``keepalives.py``)
+     0.3 s   the leader receives it, and counts from here
+     0.6 s   the confirmation arrives: the client counts from 0.0 s. Then the network fails
+     5.0 s   *suspended*: the client still holds its locks, and tries other nodes
+     9.8 s   *lost*: the client cancels the blocks that hold the locks
+    10.3 s   the leader proposes the session's end. That entry grants the locks to the next waiters
+
+Four rules keep this order:
+
+1. The client counts from when it *sent* the confirmed request. Counting from the reply is the trap: a
+   delayed reply would extend the lease beyond the leader's.
+2. The leader confirms only after a quorum has shown that it still leads (``shards/replica/group/reads.py``).
+   So any later leader is elected after the keepalive was sent, and it restarts the lease at its election.
+3. The client takes 2 % off, because clocks run at different rates. They need not show the same time.
+4. A lost lease stays lost, even if a confirmation follows: the holder may have been told already.
+
+At the deadline, ``SessionCore.poll`` reports the lease as lost, and the driver cancels each ``LeaseGuard``
+(``router/client/leases.py``). A paused process misses that poll. So every use of a lease reads the clock
+again, and that clock runs while the host sleeps. A process can still be paused between a check and its next
+action. Only a fencing token protects against that.
+
+``joins.py`` keeps the same order while a slot moves, and ``router/client/holds.py`` while a lock is deleted.
 """
 
 from __future__ import annotations
@@ -15,8 +39,7 @@ from quorate.router.session.settings import SessionSettings
 
 
 class LeaseClock:
-    """The lease of one registration. All times are milliseconds of a clock that runs while the computer
-    sleeps."""
+    """The lease of one registration. Times are those of the session core."""
 
     __slots__ = ("_lease_ms", "_settings", "_suspended_after_ms", "confirmed_ms", "group", "hold_count",
                  "is_lost", "number", "watchers")
@@ -38,7 +61,7 @@ class LeaseClock:
 
     def successor(self, group: int) -> LeaseClock:
         """The lease of a slot that leaves for another group. It begins with what was confirmed so far: later
-        confirmations by the former group do not count for the slot."""
+        confirmations by the source do not count, since the target renews nothing for them."""
         return LeaseClock(self._settings, group, self.number, self.confirmed_ms)
 
     @property
@@ -47,11 +70,9 @@ class LeaseClock:
         return self.hold_count > 0 or bool(self.watchers)
 
     def hold(self) -> None:
-        """Counts one more thing held."""
         self.hold_count += 1
 
     def release(self) -> None:
-        """Counts one thing less held."""
         if self.hold_count == 0:
             raise InvariantViolation("a lease was released more often than held")
         self.hold_count -= 1
@@ -104,12 +125,10 @@ class SlotLease:
         self._watchers: set[Any] = set()
 
     def hold(self) -> None:
-        """Counts one more thing held."""
         self._hold_count += 1
         self.clock.hold()
 
     def release(self) -> None:
-        """Counts one thing less held."""
         self.clock.release()
         self._hold_count -= 1
 
@@ -119,7 +138,6 @@ class SlotLease:
         self.clock.watchers.add(watcher)
 
     def unwatch(self, watcher: Any) -> None:
-        """Undoes :meth:`watch`."""
         self._watchers.discard(watcher)
         self.clock.watchers.discard(watcher)
 

@@ -189,7 +189,7 @@ class NameResolver:
 
     def hold(self, ref: Reference, gone: PrimitiveId, commands: Callable[[], list[Call]]) -> None:
         """Keeps the order of a name's commands after its primitive was deleted: none goes to the next
-        primitive while one of ``commands`` is still on its way to the former."""
+        primitive while one of ``commands`` is still on its way to the deleted one."""
         shard_map = self._context.shard_map
         if shard_map is not None and (ref.namespace, ref.name) not in self.held:
             entry = self._entry(ref, shard_map)

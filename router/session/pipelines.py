@@ -1,11 +1,11 @@
-"""A pipeline: the numbered commands of one session in one slot.
+"""A pipeline: the commands of one session in one slot. ``registrations.py`` has the theory.
 
-A command gets the next sequence number when it is first sent, and many may be under way at once. Numbers are
-neither reused nor skipped. After a lost connection all unanswered commands are sent again in order; the group
-answers those that it has applied from its deduplication table.
+A command gets the next sequence when it is first sent, and many may be under way at once. The group applies
+them strictly in order, so no sequence may be skipped: a no-op takes that of a cancelled or refused command.
 
-A deferred command, such as a lock's, does not hold up the others: the client acknowledges every number up to
-one, with exceptions.
+Each command also acknowledges earlier answers, which the group then drops. A deferred command, such as a
+lock's, may wait for hours. So the client acknowledges all sequences up to one, with the deferred ones as
+*exceptions*.
 """
 
 from __future__ import annotations
@@ -55,27 +55,27 @@ class Pipeline:
     def __init__(self, slot: int) -> None:
         self.slot: Final = slot
         self.incarnation = 0
-        """What tells the row from the client's other rows in the slot; 0 until it begins."""
+        """Tells the row from the client's other rows in the slot; 0 until it begins."""
         self.waiting = CallQueue()
-        """Calls without a number, in the order they were made."""
+        """Calls without a sequence, in the order they were made."""
         self.plain: dict[int, Call] = {}
         """Sent and unanswered commands, ascending."""
         self.deferred: dict[int, Call] = {}
         """Deferred commands that are unanswered or about to be withdrawn, ascending. They are never
         acknowledged."""
         self.returned: list[Call] = []
-        """Commands sent once and surely not applied. They get new numbers under the next registration."""
+        """Commands sent once and surely not applied. They get new sequences under the next registration."""
         self.lease: SlotLease | None = None
-        """What is held in the slot."""
+        """Counts the holds in the slot."""
         self.out_of_order = 0
         """How often in a row the group answered OUT_OF_ORDER."""
         self.revision = 0
         """The highest revision of a command that was applied."""
         self.probed_revision = 0
-        """Not 0 while a probe is unanswered; see :meth:`probe`."""
+        """The argument of :meth:`probe` while the probe is unanswered; otherwise 0."""
         self._next = 1
         self._floor = 0
-        """Every plain command up to this number is answered."""
+        """Every plain command up to this sequence is answered."""
         self._resend: deque[Call] = deque()
         self._acknowledged = 0
         self._is_full = False
@@ -103,7 +103,7 @@ class Pipeline:
 
     @property
     def has_sequences(self) -> bool:
-        """Whether any command has got a number."""
+        """Whether any command has got a sequence."""
         return self._next > 1
 
     def calls(self) -> list[Call]:
@@ -117,7 +117,7 @@ class Pipeline:
                 call.forget_request()
 
     def forget_sequences(self) -> None:
-        """No command that got a number took effect, and none can any more."""
+        """Starts at sequence 1 again. Call it only if no command took effect, and none can any more."""
         self._next = 1
 
     def is_crowded(self, deferred_max: int) -> bool:
@@ -206,8 +206,8 @@ class Pipeline:
         return call in self._resend
 
     def acknowledgement(self, size: int = 0) -> tuple[int, tuple[int, ...]]:
-        """Returns what the next command, of ``size`` bytes, acknowledges: all numbers up to the first value,
-        except those in the second."""
+        """Returns what the next command, of ``size`` bytes, acknowledges: all sequences up to the first
+        value, except those in the second."""
         plain, deferred = self.plain, self.deferred
         floor = self._floor
         while floor + 1 < self._next and floor + 1 not in plain:
@@ -222,7 +222,7 @@ class Pipeline:
             if sequence > floor:
                 break
             if len(exceptions) >= most:
-                return exceptions[0] - 1, ()
+                return exceptions[0] - 1, ()  # Too many to list, so it stops below the first one.
             exceptions.append(sequence)
         self._acknowledged = floor
         return floor, tuple(exceptions)
@@ -235,7 +235,7 @@ class Pipeline:
         return self._head
 
     def settle(self, call: Call) -> None:
-        """The command is finished, so its number may be acknowledged."""
+        """The command is finished, so its sequence may be acknowledged."""
         call.answered = True
         held = self.deferred if call.deferred else self.plain
         if call.sequence in held:
@@ -244,7 +244,7 @@ class Pipeline:
         self._is_full = False
 
     def fill_gap(self, call: Call) -> Call:
-        """Uses up the number of a refused command with a no-op, and returns that."""
+        """Uses up the sequence of a refused command with a no-op, and returns that."""
         filler = _no_op(call, call.sequence)
         filler.deferred = call.deferred
         (self.deferred if call.deferred else self.plain)[call.sequence] = filler
@@ -252,9 +252,8 @@ class Pipeline:
         return filler
 
     def probe(self, revision: int) -> None:
-        """Below level 8: begins the numbering with a no-op, and numbers nothing else until that is answered.
-        If the slot still has the row of a former numbering under the same number, which ended at
-        ``revision``, the group takes the no-op for a repeated command, and answers accordingly."""
+        """Sends a no-op with sequence 1, and nothing else until that is answered; see ``former_moves.py``.
+        ``revision`` is that of the last answer from the row that may still be there."""
         first = self.waiting.first()
         if first is not None:
             self.plain[1] = _no_op(first, 1)
@@ -273,8 +272,9 @@ class Pipeline:
         pipeline = Pipeline(self.slot)
         self.returned.sort(key=_sequence)
         for call in (*self.returned, *self.waiting.drain()):
+            # A withdrawal names a sequence of this pipeline, which would mean another command in the next.
             if call.withdraws is None and not call.is_cancelled:
-                call.answered = False  # It was answered under its former number only.
+                call.answered = False  # It was answered under its previous sequence only.
                 pipeline.waiting.push(call)
         return pipeline
 

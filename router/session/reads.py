@@ -80,7 +80,6 @@ class ReplicaReads:
         """Nodes that could not serve a group, and until when others are preferred."""
 
     def add(self, now_ms: int, session: GroupSession, call: Call) -> None:
-        """Takes a query for a group."""
         reads = self._groups.get(session.group)
         if reads is None:
             reads = self._groups[session.group] = GroupReads(session, self._context)
@@ -190,7 +189,7 @@ class ReplicaReads:
         return moved
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts time limits, because the process was paused."""
+        """Restarts timeouts, because the process was paused."""
         for reads in self._groups.values():
             reads.asked = dict.fromkeys(reads.asked, now_ms)
 

@@ -1,9 +1,30 @@
-"""The session's registration with a group: its number, its lease and its numbered commands.
+"""A session's registration with one group, and why a command takes effect once.
 
-Commands get numbers while the registration is ``READY``. When its lease is lost, by the client's clock or by
-word of the group, everything held under it and all deferred calls are lost at once, and it becomes
-``LAPSED``. It then numbers no new commands, but sends unanswered ones again until the group answers each:
-only the group knows whether they took effect. The remaining commands continue under a new registration.
+A *session* is a client's random id. It registers with each group that it writes to, and gets a *session
+number* and a lease (``leases.py``). Its commands in one slot carry the *sequences* 1, 2, 3 and so on
+(``pipelines.py``). For each slot, the group keeps a *row* of the session: its deduplication table, which also
+stands for all that it holds there. The group applies only the next sequence, and answers a repeated one from
+that table (``primitives/host/commands.py``). So the client may send a command any number of times, through
+any node, as long as its session number and its sequence stay.
+
+    NONE ──▶ REGISTERING ──▶ READY ──▶ LAPSED ──▶ NONE      the lease is lost
+                             READY ──▶ LEAVING ─▶ NONE      the client is idle, or closes
+
+Only a ``READY`` registration gives out sequences. ``TRANSITIONS`` has the whole table.
+
+For example, the client sends the sequences 7 and 8, and the leader dies after it has committed 7. The client
+sends both to the next leader. That one returns the stored answer of 7, and applies 8.
+
+The trap is a lost lease. The rows end with their registration, so under the next session number a repeated
+command would count as new, and could take effect twice. A ``LAPSED`` registration has lost its holds. But it
+repeats each command for which a caller still waits, under the old number, until the group answers:
+
+- An ordinary answer: the group still knew the session, and the command has taken effect once.
+- ``SESSION_LOST`` from the log, for a command that was sent only once: that copy had no effect, and there is
+  no other. The command gets a new sequence under the next registration, and its caller notices nothing.
+- Any other ``SESSION_LOST``: an earlier copy may have taken effect. The caller gets ``SessionLost``.
+
+Only then does the client register again. ``joins.py`` explains what changes when a slot moves.
 """
 
 from __future__ import annotations
@@ -38,8 +59,6 @@ REWINDS_MAX: Final = 3
 
 
 class RegistrationState(Enum):
-    """The state of a registration."""
-
     NONE = "none"
     REGISTERING = "registering"
     READY = "ready"
@@ -57,7 +76,7 @@ _LEAVING: Final = RegistrationState.LEAVING
 
 
 class Event(Enum):
-    """What changes the state of a registration."""
+    """The causes of a registration's transitions."""
 
     ASKED = "the client asks for a number"
     ACCEPTED = "the group gives one in time"
@@ -80,8 +99,8 @@ TRANSITIONS: Final[dict[RegistrationState, dict[Event, RegistrationState]]] = {
 
 
 def end_request(context: SessionContext, group: GroupId, number: int, slot: int) -> Call:
-    """The request that ends the registration with that number, or the one that has the row with that
-    incarnation in a slot."""
+    """The request that ends a registration. With a ``slot``, ``number`` is the incarnation of its row
+    there."""
     record = encode_end_session(EndSession(context.session_id, number, slot))
     call = Call(CallKind.END_SESSION, Type.SESSION, 0, b"", record)
     call.group, call.slot = group, SlotId(slot)
@@ -89,8 +108,6 @@ def end_request(context: SessionContext, group: GroupId, number: int, slot: int)
 
 
 class Registration(SlotCommands):
-    """A registration with a group."""
-
     __slots__ = (
         "_end_request", "_register_request", "_registered_ms", "count", "is_moving", "keepalive_ms", "lease",
         "number", "routine_ms", "slot", "state", "suspect_ms",
@@ -102,10 +119,9 @@ class Registration(SlotCommands):
         """The slot by which requests name it; ``GROUP_SLOT`` if the client made it itself."""
         self.state = _NONE
         self.count = 0
-        """The number of registrations so far."""
+        """Counts the attempts to register, so that the group can tell a new one from a delayed copy."""
         self.number = 0
-        """The session's number in the group. It stays until the group has ended it or given another one; 0 if
-        there is none."""
+        """The session number. It stays until the group has ended it or given another one; 0 without one."""
         self.lease: LeaseClock | None = None
         self.keepalive_ms = 0
         """When the next keepalive is due."""
@@ -128,6 +144,7 @@ class Registration(SlotCommands):
     # --- Calls --------------------------------------------------------------------------------------
 
     def withdraw(self, call: Call) -> Call | None:
+        # In other states no command gets a sequence, and the registration's end releases what it holds.
         return super().withdraw(call) if self.state is _READY else None
 
     def clock(self, slot: int) -> LeaseClock | None:
@@ -153,11 +170,11 @@ class Registration(SlotCommands):
 
     @property
     def is_ready(self) -> bool:
-        """Whether commands get numbers."""
+        """Whether commands get sequences."""
         return self.state is _READY
 
     def uses(self, number: int) -> bool:
-        """Whether the registration is alive under this number."""
+        """Whether the registration is alive under this session number."""
         return self.state is _READY and self.number == number
 
     @property
@@ -171,8 +188,10 @@ class Registration(SlotCommands):
     # --- Sending ------------------------------------------------------------------------------------
 
     def renew(self, now_ms: int, is_needed: bool) -> bool:
-        """Registers anew if commands wait for that, or it ``is_needed`` otherwise. Returns whether it does,
-        which ends the former registration with the group."""
+        """Registers again if commands wait for that, or if it ``is_needed``. Returns whether it does.
+
+        That ends the previous registration in the group, with its stored answers. So a lapsed one must be
+        drained first."""
         if self.state is _LAPSED and self.is_drained:
             self._happened(Event.DRAINED)
             self._end_pipelines()
@@ -198,7 +217,7 @@ class Registration(SlotCommands):
         if self.state is not _READY and self.state is not _LAPSED:
             return True
         context, pace = self._context, self._pace
-        window = context.settings.window if self.state is _READY else 0
+        window = context.settings.window if self.state is _READY else 0  # Lapsed: only repeat commands.
         for slot, pipeline in list(self.active.items()):
             epoch = context.epoch(slot)
             if not pipeline.incarnation:
@@ -221,7 +240,7 @@ class Registration(SlotCommands):
         return True
 
     def _begin_registration(self, now_ms: int) -> None:
-        if self._end_request is not None:  # A registration with a higher count also ends the former one.
+        if self._end_request is not None:  # A registration with a higher count also ends the last one.
             self._end_request.forget_request()
             self._end_request = None
         self.count += 1
@@ -238,7 +257,7 @@ class Registration(SlotCommands):
         """Ends the registration."""
         if self.state not in (_READY, _LAPSED) or self.lease is None:
             return
-        self.lease.lose()
+        self.lease.lose()  # First, because the group may grant the locks again before its answer arrives.
         self._happened(Event.LEAVES)
         self._end_request = end_request(self._context, self.group, self.number, self.slot)
         self._end_pipelines(client_closed)
@@ -262,7 +281,7 @@ class Registration(SlotCommands):
 
     def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
         """Handles the group's answer to a command, or to a request that begins or ends the registration."""
-        self.check_lease(now_ms)
+        self.check_lease(now_ms)  # A grant that arrives after the deadline must not reach its caller.
         if call.kind == CallKind.COMMAND:
             self._command_answered(now_ms, call, answer)
         elif call.kind == CallKind.REGISTER:
@@ -272,7 +291,7 @@ class Registration(SlotCommands):
             self._end_request = None
             if self.state is _LEAVING:
                 self._happened(Event.LEFT)
-                if answer.code == Code.OK or answer.code == Code.SESSION_LOST:
+                if answer.code == Code.OK or answer.code == Code.SESSION_LOST:  # Or it had ended before.
                     self.number = 0
 
     def _command_answered(self, now_ms: int, call: Call, answer: Answer) -> None:
@@ -280,12 +299,15 @@ class Registration(SlotCommands):
         if code == Code.ANSWERS_FULL:
             pipeline.answers_full()
         if code == Code.OUT_OF_ORDER or code == Code.ANSWERS_FULL:
+            # The sequence is still unused. The group refuses all later commands, too, but one rewind covers
+            # them.
             if not pipeline.is_to_resend(call):
                 self._resend(now_ms, pipeline)
         elif code == Code.SESSION_LOST:
             self._on_session_lost(pipeline, call, answer)
         elif not answer.revision:
-            # The command was refused before it reached the log, so a no-op has to use its number.
+            # The command was refused before it reached the log, so a no-op has to use its sequence: the
+            # group would refuse all later commands as OUT_OF_ORDER.
             if not call.done:  # A caller has its answer. That is progress, so the others need no pause.
                 pipeline.out_of_order = 0
             filler = pipeline.fill_gap(call)
@@ -321,6 +343,7 @@ class Registration(SlotCommands):
         pipeline.out_of_order = 0
         if call.withdraws is not None and call.withdraws.answered:
             pipeline.settle(call.withdraws)
+        # Settling acknowledges the answer, and the group needs its stored answer to take a grant back.
         is_free = call.withdrawal is None or call.withdrawal.answered
         if is_free and (not call.is_kept or answer.code != Code.OK):  # Only a grant can be taken back.
             pipeline.settle(call)
@@ -329,9 +352,8 @@ class Registration(SlotCommands):
         self._context.conclude(call, answer)
 
     def _on_session_lost(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
-        """Handles SESSION_LOST. A command that was sent once and met this in the log surely took no effect,
-        so it continues under the next registration."""
         self._ended()
+        # Only an answer from the log has a revision. It proves that this copy of the command had no effect.
         self._refused(pipeline, call, call.sends == 1 and answer.revision > 0)
 
     def _refused(self, pipeline: Pipeline, call: Call, is_unapplied: bool) -> None:
@@ -340,6 +362,7 @@ class Registration(SlotCommands):
             pipeline.keep_unapplied(call)
         else:
             pipeline.settle(call)
+            # A withdrawal has nothing left to do: the registration's end has released what it held.
             is_withdrawn = is_unapplied and call.withdraws is not None
             self._context.finish(call, None, None if is_withdrawn else session_lost())
 
@@ -349,6 +372,7 @@ class Registration(SlotCommands):
             return
         if answer.code == Code.OK:
             self._pace.succeeded()
+            # The lease counts from before the first REGISTER: the group may have applied any copy of it.
             lease = LeaseClock(self._context.settings, self.group, answer.revision, self._registered_ms)
             # If this took longer than the lease lasts, register again: nothing was sent under it yet.
             if lease.is_alive(now_ms):
@@ -357,7 +381,7 @@ class Registration(SlotCommands):
                 self._plan_keepalive(self._registered_ms)
                 return
         elif answer.code == Code.REGISTRATION_OLD or answer.code == Code.SESSION_LOST:
-            self._pace.block(now_ms)
+            self._pace.block(now_ms)  # This count is spent. The next attempt has a higher one.
         else:
             self.refuse_waiting(answer)
         self._happened(Event.REFUSED)
@@ -365,7 +389,7 @@ class Registration(SlotCommands):
     # --- The lease ----------------------------------------------------------------------------------
 
     def deadline_ms(self, now_ms: int, deadline_ms: int) -> int:
-        """When to look at the lease again: ``deadline_ms`` or earlier."""
+        """When to check the lease again: ``deadline_ms`` or earlier."""
         lease = self.lease
         if lease is not None and self.state is _READY:
             suspends_ms = lease.suspends_ms()
@@ -451,7 +475,7 @@ class Registration(SlotCommands):
     def _lose_deferred(self, call: Call) -> None:
         if not call.answered:
             self._context.finish(call, None, session_lost())
-            call.is_cancelled = True
+            call.is_cancelled = True  # Later copies are no-ops, which cannot win a grant without a caller.
 
     @property
     def is_drained(self) -> bool:
@@ -485,6 +509,8 @@ class Registration(SlotCommands):
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
         self.hold_back(slot)
         pipeline = self.pipelines.pop(slot, None) or Pipeline(slot)
+        # Sequences go on only under a live lease, which guarantees that the row has moved with the slot.
+        # While a probe is unanswered, that row may be an older one.
         if self.state is _READY and pipeline.has_sequences and not pipeline.probed_revision:
             return pipeline, self.lease
         return self._end_pipeline(pipeline), None

@@ -28,7 +28,7 @@ TAKEOVER_MS: Final = 4000
 
 
 def weight(call: Call) -> int:
-    """The size of a large call, doubled for each time that it was sent again. Time limits grow with it, so
+    """The size of a large call, doubled for each time that it was sent again. Timeouts grow with it, so
     that copies cannot keep a slow link full."""
     return call.size << min(max(call.sends - 1, 0), _DOUBLINGS_MAX)
 
@@ -85,7 +85,7 @@ class NodeLink:
         """Id and :func:`weight` of each large request that the node may not have read yet. Probes and
         keepalives wait behind them, even if their calls have gone to another node since."""
         self.delivered_bytes = 0
-        """What the node's computer had acknowledged when an upload last made progress."""
+        """The bytes that the node's host had acknowledged when an upload last made progress."""
         self.download_ms = 0
         """How long large frames have been arriving since the last tick. Answers waited behind them."""
         self.before_map = 0
@@ -292,7 +292,7 @@ class Routes:
         return self.shard_map is not None and len(self.shard_map.nodes) == 1
 
     def denial_by_all(self, nodes: Sequence[NodeId]) -> str:
-        """What the last of these nodes said, if each has denied access and is not being dialed again."""
+        """The last of these nodes' reasons, if each has denied access and is not being dialed again."""
         shard_map, denial = self.shard_map, ""
         for node in nodes:
             info = None if shard_map is None else shard_map.nodes.get(node)

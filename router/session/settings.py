@@ -1,4 +1,4 @@
-"""Time limits, size limits and backoff of a client's session."""
+"""Timeouts, size limits and backoff of a client's session."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class SessionSettings:
     former_deferred_max: int = FORMER_ANSWERS_STORED_MAX - 24
     """The same below level 12."""
     deferred_a_thing_max: int = 10_000
-    """Deferred calls of one primitive, or of one key of it. So a crowd at one leaves room for the others."""
+    """Deferred calls of one primitive, or of one key of it, so that a busy one leaves room for the others."""
     calls_max: int = 65_536
     call_bytes_max: int = 256 << 20
     """Calls under way, and the bytes they carry. Further calls are refused."""
@@ -71,7 +71,7 @@ class SessionSettings:
     quiet_ms: int = 3000
     """The client probes a connection that only carries watches after this much silence."""
     pause_ms: int = 500
-    """If a poll is this late, the process was paused. The client then restarts all time limits, since silent
+    """If a poll is this late, the process was paused. The client then restarts all timeouts, since silent
     nodes are not to blame."""
     idle_ms: int = 30_000
     """The client ends a lease that was unused for this long."""
@@ -158,5 +158,4 @@ class Backoff:
         return self._random.randrange(whole // 2, whole + 1)
 
     def reset(self) -> None:
-        """Counts a success."""
         self.tries = 0

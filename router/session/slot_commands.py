@@ -33,7 +33,6 @@ class Pace:
         """How long to wait for such an answer before trying another node."""
 
     def sent(self, now_ms: int, call: Call) -> None:
-        """Counts a request for ``call``."""
         call.sends += 1
         if self.waiting_since_ms is None and not call.deferred:
             self.waiting_since_ms = now_ms
@@ -73,14 +72,13 @@ class SlotCommands:
         self.active[call.slot] = pipeline
 
     def pipeline(self, slot: int) -> Pipeline:
-        """The commands of a slot."""
         pipeline = self.pipelines.get(slot)
         if pipeline is None:
             pipeline = self.pipelines[slot] = Pipeline(slot)
         return pipeline
 
     def withdraw(self, call: Call) -> Call | None:
-        """Cancels a command that was sent. A no-op takes its number. For a deferred command, returns the
+        """Cancels a command that was sent. A no-op takes its sequence. For a deferred command, returns the
         command that withdraws it."""
         if not call.deferred or not call.sends:
             return None
@@ -90,7 +88,7 @@ class SlotCommands:
         withdraw.carry_on = True
         withdraw.withdraws, call.withdrawal = call, withdraw
         pipeline = self.pipeline(call.slot)
-        pipeline.waiting.push_front(withdraw)
+        pipeline.waiting.push_front(withdraw)  # A cancelled caller waits for it.
         self.active[call.slot] = pipeline
         return withdraw
 
@@ -112,7 +110,7 @@ class SlotCommands:
         self.active.pop(slot, None)
 
     def refuse_waiting(self, answer: Answer) -> None:
-        """Fails the calls that have no number yet, because the group refuses to register the session."""
+        """Fails the calls that have no sequence yet, because the group refuses to register the session."""
         error = error_of(answer)
         for pipeline in self.pipelines.values():
             for call in pipeline.waiting.drain():
@@ -138,8 +136,8 @@ class SlotCommands:
         raise NotImplementedError
 
     def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
-        """Gives up a slot that has moved. Returns its pipeline, and the lease under which its numbering goes
-        on. Without one, the pipeline has only calls that are to be numbered anew."""
+        """Gives up a slot that has moved. Returns its pipeline, and the lease under which its sequences go
+        on. Without one, the pipeline has only calls that need new sequences."""
         raise NotImplementedError
 
     def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:

@@ -103,6 +103,7 @@ class WatchStream:
         self.slot_came()
         self.asked_ms = None
         if self.buffered_event is None:
+            # A follower may lag. The watch must not begin before what the client has already seen.
             seen = 0 if self.session is None else self.session.seen_in(self.slot)
             self.complete_revision = max(revision, seen)
             self.buffered_event = self.taken_event = mark_of(self.complete_revision)
@@ -209,7 +210,6 @@ class SessionWatch:
 
     @property
     def name(self) -> tuple[str, str]:
-        """Namespace and name of the watched primitive."""
         return self.ref.namespace, self.ref.name
 
     @property
@@ -219,7 +219,6 @@ class SessionWatch:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no event is buffered."""
         return not self._buffer
 
     @property
@@ -245,7 +244,6 @@ class SessionWatch:
         self.reported = (0,) * partitions if self.after is None else self.after.marks
 
     def buffer(self, stream: WatchStream, event: WireEvent, size: int) -> None:
-        """Appends an event to the buffer."""
         item = StreamEvent(
             stream.partition, event.revision, event.number, event.kind, event.key, event.value, event.previous
         )
@@ -304,14 +302,12 @@ class StreamsByGroup(dict[GroupId, list[WatchStream]]):
     """The streams of each group that has any."""
 
     def put(self, group: GroupSession, stream: WatchStream) -> None:
-        """Assigns the stream to a group."""
         if stream.session is not group:
             self.drop(stream)
             stream.session = group
             self.setdefault(group.group, []).append(stream)
 
     def drop(self, stream: WatchStream) -> None:
-        """Removes the stream from its group."""
         if stream.session is not None:
             group = stream.session.group
             streams = self[group]

@@ -1,8 +1,32 @@
-"""All watches of a session: which node serves each stream, and the flow of events.
+"""All watches of a session, and why a watch neither misses nor repeats an event.
 
-A stream starts at the leader's node if possible, or at another node with a replica. When it moves to another
-node, it continues after the last buffered event, so events are neither lost nor repeated. A node sends at
-most a window of events ahead of the user.
+A watch has one *stream* for each partition (``streams.py``). Events are replicated, and each has a revision
+and a number within it, the same on every replica. Streams are not replicated: any node with a replica serves
+one from its own history (``shards/engine/watches/group_watches.py``). So the client alone remembers how far a
+stream has come.
+
+    idle ── WATCH ──▶ asking ── WATCHING ──▶ served
+      ▲                 │                      │      a timeout, a refusal, a lost connection, a moved slot
+      └─────────────────┴──────────────────────┘
+
+A stream has three marks:
+
+- ``buffered_event``: the last event that arrived. The next WATCH asks for the events after it, and the client
+  drops any that is not.
+- ``taken_event``: the last event that the program took. The watch's public position rests on it.
+- ``complete_revision``: all events up to this revision have arrived. Later events advance it, and so do the
+  node's *watermarks*. Answers to calls wait for it (``held_answers.py``).
+
+For example, the events 5 to 9 arrive, the program takes 5 and 6, and the node dies. The client asks another
+node for the events after 9, while the program goes on with 7. Had the program died instead, its successor
+would resume from the position after 6. A moved slot is handled like a dead node: its history moves with it,
+and its revisions go on growing in the target.
+
+The trap is that an event of revision 9 does not complete that revision: one command may emit several events.
+So a stream resumes at a revision *and* a number, and an event proves only the revisions before its own.
+
+Back-pressure works by *credit*. A node sends at most a window of bytes ahead of the program, and the client
+gives more credit when half of the window has been taken.
 """
 
 from __future__ import annotations
@@ -89,7 +113,7 @@ class Watches:
         self._asking: dict[WatchStream, None] = {}
         """Streams that a node was asked to serve and has not answered for."""
         self._idle: dict[WatchStream, None] = {}
-        """Streams without a node."""
+        """Streams that no node is asked to serve."""
         self._credit_due: dict[WatchStream, None] = {}
         """Streams whose node may send more."""
         self._due: dict[SessionWatch, None] = {}
@@ -197,7 +221,6 @@ class Watches:
         self._connections.wake_by(watch.retry_ms)
 
     def resolved(self, now_ms: int, call: Call) -> None:
-        """Handles the resolution of a watch's name."""
         watch: SessionWatch = call.watch
         if watch.is_ended:
             return
@@ -210,11 +233,10 @@ class Watches:
             self._not_found(now_ms, watch)
         elif watch.primitive is None:
             self._begin(now_ms, watch, shard_map)
-        elif watch.primitive != primitive:
+        elif watch.primitive != primitive:  # The name was deleted and created again.
             self.fail(now_ms, watch, _deleted())
 
     def _not_found(self, now_ms: int, watch: SessionWatch) -> None:
-        """Handles a name that does not exist."""
         if watch.primitive is not None or watch.after is not None:
             self.fail(now_ms, watch, _deleted())
             return
@@ -308,7 +330,7 @@ class Watches:
         if session is None or watch.primitive is None:
             return
         self._idle.pop(stream, None)
-        stream.id = self._next
+        stream.id = self._next  # A new id, so that late frames of the previous request are ignored.
         self._next += 1
         self._by_id[stream.id] = stream
         stream.link = link
@@ -391,7 +413,7 @@ class Watches:
             if event.kind == EventKind.DELETED:
                 self.fail(now_ms, watch, _deleted())
             elif not stream.accept(event, size):
-                self._credit_due[stream] = None
+                self._credit_due[stream] = None  # The program never takes a repetition, which used credit.
             else:
                 if watch.is_empty:
                     self.wake(watch)
@@ -462,7 +484,7 @@ class Watches:
         cached name may be outdated, or the partition may not be open yet."""
         if watch.primitive is not None:
             self._dispatcher.resolver.forget(watch.ref, watch.primitive)
-        if not watch.is_live:
+        if not watch.is_live:  # Nothing was promised yet, so it may follow the name to another primitive.
             for stream in watch.streams:
                 self._unwatch(stream)
                 self._idle.pop(stream, None)
@@ -494,12 +516,11 @@ class Watches:
                 self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts time limits, because the process was paused."""
+        """Restarts timeouts, because the process was paused."""
         for stream in self._asking:
             stream.asked_ms = now_ms
 
     def tick(self, now_ms: int) -> None:
-        """Handles everything that is due."""
         for watch in list(self._watches):
             if watch.retry_ms is not None:
                 if watch.retry_ms <= now_ms:

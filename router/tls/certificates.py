@@ -18,7 +18,7 @@ from quorate.router.tls.x509 import Certificate
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
 """The environment variables with the default files of a client."""
 _CIPHERS_OF_1_2: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
-"""Those with forward secrecy and authenticated encryption, as HTTP/2 demands."""
+"""The ciphers with forward secrecy and authenticated encryption, as HTTP/2 demands."""
 
 Stamp = tuple[tuple[int, int, int], ...]
 """Inode, time of change and size of each file; zeros for one that cannot be found. A pipe or a device has its
@@ -254,7 +254,7 @@ def read_file(path: str, *, waits: bool = False) -> bytes:
 
 
 def reason_of(error: OSError) -> str:
-    """What OpenSSL calls an error."""
+    """OpenSSL's name for an error."""
     reason = getattr(error, "reason", None)  # None for some, although Python's type stubs name a text.
     return reason if isinstance(reason, str) else (error.strerror or str(error)).partition(" (_ssl.c")[0]
 
@@ -283,7 +283,7 @@ _WRONG_PURPOSE: Final = 26
 
 
 def explain(error: ssl.SSLError, host: str | None, *, has_ca: bool = True) -> str:
-    """What went wrong in a TLS connection, with the remedy. ``host`` is the host that was dialled, None for
+    """Describes a TLS failure, with the remedy. ``host`` is the host that was dialled, None for
     an incoming connection. ``has_ca``: whether a CA was named."""
     if isinstance(error, ssl.SSLCertVerificationError):
         code = getattr(error, "verify_code", None)
@@ -303,7 +303,7 @@ def _explain_verification(code: object, message: object, host: str | None) -> st
     if code == _EXPIRED:
         return "its certificate has expired; create a new one with `quorate cert`"
     if code == _NOT_YET_VALID:
-        return "its certificate is not valid yet; compare the clocks of the two computers"
+        return "its certificate is not valid yet; compare the clocks of the two hosts"
     if code in _UNKNOWN_ISSUERS:
         return "its certificate is not signed by the given CA (tls-ca)"
     if code in _WRONG_NAMES:

@@ -87,7 +87,7 @@ def _fault_of_binary(path: str, content: bytes, command: str) -> str:
 
 
 def _fault_of_text(path: str, content: bytes) -> tuple[str | None, str]:
-    """What is wrong with the file as a text, and the text."""
+    """Returns the file's fault as a text file, and its text."""
     encoding, text = encoding_of(content), decode_text(content, "replace")
     if encoding != "utf-8":
         return (

@@ -15,7 +15,7 @@ Revoked = frozenset[tuple[bytes, int]]
 
 
 def read_revoked(content: bytes) -> Revoked:
-    """What the lists in a file say. Raises ValueError. A list counts after its date of renewal, too."""
+    """Parses a file of lists. Raises ValueError. A list counts after its date of renewal, too."""
     lists = lists_in(content)
     if not lists:
         return frozenset()

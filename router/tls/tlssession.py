@@ -36,7 +36,7 @@ class TlsSession:
     ) -> None:
         """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
         was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
-        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled a port for etcd."""
+        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the etcd API."""
         self._credentials: Final = credentials
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None

@@ -1,4 +1,4 @@
-"""What Quorate reads in an X.509 certificate.
+"""Reads the fields of an X.509 certificate that Quorate needs.
 
 OpenSSL has accepted the certificate by then. Other libraries decode all of it, and refuse some for parts that
 a node does not need, such as an e-mail address in Latin-1. Here the other parts may contain anything.

@@ -208,11 +208,11 @@ class Connection:
 
 
 class Seen(NamedTuple):
-    """What a client that reconnects has seen of a cluster of one node."""
+    """The state of a one-node cluster that a reconnecting client has seen."""
 
     cluster_id: bytes
     boot_ids: list[bytes]
-    """Those in the last WELCOMEs."""
+    """The boot ids in the last WELCOMEs."""
     revisions: list[tuple[int, int]]
     """Some groups, each with the highest revision."""
 

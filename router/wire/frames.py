@@ -131,7 +131,7 @@ _SHOWN_CHARS_MAX: Final = 200
 
 
 class NoFrame(ProtocolError):
-    """What arrived is no frame of this protocol."""
+    """The received bytes are no frame of this protocol."""
 
 
 def malformed(kind: int, items: Any) -> ProtocolError:

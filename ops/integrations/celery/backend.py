@@ -90,13 +90,13 @@ def read_options(settings: Mapping[str, Any]) -> Options:
 
 
 class _Thread(threading.local):
-    """What the calling thread did last."""
+    """The state that the calling thread stored last."""
 
     key: str | None = None
     """The key of the task whose state it stored."""
     state: str | None = None
     payload: str | bytes | None = None
-    """What it stored, if that is small and may be replaced."""
+    """The encoded state, if it is small and may be replaced."""
 
 
 class Backend(BaseKeyValueStoreBackend):
@@ -151,7 +151,7 @@ class Backend(BaseKeyValueStoreBackend):
         return str(self.url or "quorate://")
 
     def exception_safe_to_retry(self, exc: BaseException) -> bool:
-        """Lets ``result_backend_always_retry`` repeat calls whose time limit has passed."""
+        """Lets ``result_backend_always_retry`` repeat calls that have timed out."""
         return isinstance(exc, TimeoutError) or is_transient(exc)
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
@@ -293,7 +293,7 @@ class Backend(BaseKeyValueStoreBackend):
 
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
         """Yields the members of a group as they finish: a task with its record, a nested group with its
-        members. Celery then calls ``get`` on those, without a time limit, so they have to be finished."""
+        members. Celery then calls ``get`` on those, without a timeout, so they have to be finished."""
         members = list(result.results)
         missing = [0] * len(members)
         waiting: dict[str, list[tuple[int, Any]]] = {}
@@ -451,5 +451,5 @@ def _tasks_in(result: Any) -> Iterator[Any]:
 
 
 def _outcome(member: Any) -> tuple[str, Any]:
-    """What ``ResultSet.join_native`` expects for a finished member."""
+    """A finished member in the form that ``ResultSet.join_native`` expects."""
     return member.id, list(member.results) if isinstance(member, ResultSet) else member._cache

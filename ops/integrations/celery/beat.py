@@ -330,7 +330,7 @@ class Scheduler(beat.Scheduler):
             raise
 
     def _disconnect(self) -> None:
-        """Has the base class connect again for the next message."""
+        """Makes the base class connect again for the next message."""
         self.__dict__.pop("producer", None)
         if (connection := self.__dict__.pop("connection", None)) is not None:
             ignore_errors(connection, connection.release)

@@ -22,7 +22,7 @@ class WaitingTask:
     """A task with an ``eta`` or a ``countdown`` that is not due yet."""
 
     id: str
-    """What ``app.control.revoke`` takes."""
+    """The argument for ``app.control.revoke``."""
     name: str
     queue: str
     eta: datetime
@@ -77,7 +77,7 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     if key != together.key:
         wanted = {name.removeprefix(f"{options.prefix}queue/"): together.key}
         raise ValueError(
-            f"the task's queue does not lie under the key {together.key!r}; in all programs, set"
+            f"the task's queue is not co-located under the key {together.key!r}; in all programs, set"
             f" broker_transport_options = {{'together': {wanted}}}"
         )
     return steps.step(together.work_queue(name, attempts=options.attempts).submit, value, **settings)

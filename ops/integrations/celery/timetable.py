@@ -1,4 +1,4 @@
-"""What beat keeps in the cluster, and the calls by which programs read and change it.
+"""Beat's data in the cluster, and the calls by which programs read and change it.
 
 The map ``NAME entries`` has the entries that programs put. The key space ``NAME runs`` has these keys:
 
@@ -31,7 +31,7 @@ MISSED: Final = "missed/"
 EVERY_MAX: Final = 5000 * 365 * 86_400
 """Python's dates end with the year 9999."""
 MAX_NAME_BYTES: Final = 1000
-"""What a key leaves for the name of an entry."""
+"""The room that a key leaves for the name of an entry."""
 
 
 @dataclass(frozen=True)

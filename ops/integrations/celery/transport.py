@@ -130,7 +130,7 @@ class Transport(base.Transport):
         connection.drain_events(timeout)
 
     def register_with_event_loop(self, connection: ConnectionState, loop: Any) -> None:
-        """Has the worker's event loop run the callbacks."""
+        """Lets the worker's event loop run the callbacks."""
         if _is_worker():
             connection.is_of_worker = True
             note_event_loop()

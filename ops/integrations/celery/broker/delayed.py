@@ -115,7 +115,7 @@ def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
 
 
 def revoked_copy(value: Mapping[str, Any]) -> Envelope:
-    """Returns a task that is due and revoked. For workers of former releases it has expired."""
+    """Returns a task that is due and revoked. For workers of older releases it has expired."""
     head = loads(value["head"])
     head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED: True})
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)

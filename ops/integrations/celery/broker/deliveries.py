@@ -75,7 +75,7 @@ class Consumer:
 
 
 class Deliveries:
-    """What a channel receives. Any thread may call the methods."""
+    """A channel's consumers and messages. Any thread may call the methods."""
 
     def __init__(self, channel: Any, inbox: Inbox, read_parts: Callable[[bytes], Any]) -> None:
         self._read_parts: Final = read_parts
@@ -84,7 +84,7 @@ class Deliveries:
         self._tags: Final = count(1)
         self._unacknowledged: Final[dict[int, tuple[Delivery, Consumer | None]]] = {}
         self._abandoned: Final[dict[int, Delivery]] = {}
-        """Those that were unacknowledged when the channel closed."""
+        """The messages that were unacknowledged when the channel closed."""
         self.consumers: Final[dict[str, Consumer]] = {}
         self.prefetch_count = 0
         """How many unacknowledged messages each consumer may have; 0: any number."""

@@ -24,7 +24,7 @@ _PROPERTIES: Final = (
     "app_id", "cluster_id", "correlation_id", "delivery_mode", "expiration", "message_id", "priority",
     "reply_to", "timestamp", "type", "user_id",
 )
-"""Those of AMQP. Celery also passes a task's other options as properties, and they need not be JSON."""
+"""AMQP's properties. Celery also passes a task's other options as properties, and they need not be JSON."""
 _TTL_MIN: Final = 0.001
 _FRAMING_BYTES: Final = 64
 """More than the encoding adds to the parts of an envelope."""

@@ -71,7 +71,7 @@ class Inbox:
         return sum(self._deliver_one() for _ in range(count)) > 0
 
     def attach(self, hub: Any) -> None:
-        """Has kombu's event loop deliver the messages."""
+        """Lets kombu's event loop deliver the messages."""
         with self.changed:
             if self._sockets is None:
                 self._sockets = socket.socketpair()

@@ -27,7 +27,7 @@ LENGTH_MAX: Final = 10_000
 """A local queue without ``x-max-length`` drops its oldest messages beyond this number."""
 LOG_BYTES: Final = 16 << 20
 LOG_SECONDS: Final = 60.0
-"""What a log keeps. It can be little, because watches read the log's history, not its entries."""
+"""A log's retention. It can be short, because watches read the log's history, not its entries."""
 
 
 def limit_log(log: Log, timeout: float) -> None:

@@ -34,7 +34,7 @@ class Options:
     """A message becomes a dead letter when consumers have requeued it this often, or rejected it. None: no
     limit and no dead letters. It applies to queues that do not exist yet."""
     together: tuple[tuple[str, str], ...] = ()
-    """Queues, each with the key under which it lies, so that a transaction can send a task. Users give a
+    """Queues, each with the key that co-locates it, so that a transaction can send a task. Users give a
     dict."""
 
     def __post_init__(self) -> None:

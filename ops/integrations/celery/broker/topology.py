@@ -298,7 +298,7 @@ class Topology:
             persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
 
     def make_temporary(self, queue: str, grace: float, **rules: bool) -> None:
-        """Uses a shared queue, and has it removed once it has had no user for ``grace`` seconds. With
+        """Uses a shared queue, which a sweep removes once it has had no user for ``grace`` seconds. With
         ``needs_user``, exchanges pass it by meanwhile. With ``if_empty``, it stays while it has messages.
         Also removes other queues whose time is over."""
         if self._lives.get(queue) != (grace, rules):
@@ -324,7 +324,7 @@ class Topology:
                 self._replace(key, life, {**life, "unused": now})
             elif now - since > life["grace"]:
                 settings = self._settings(queue)
-                if life.get("if_empty"):  # Its settings say that it stays, for the sweeps of former releases.
+                if life.get("if_empty"):  # Its settings say that it stays, for the sweeps of older releases.
                     if self._is_empty(queue) and self._replace(key, life, life):
                         self.delete_queue(queue)
                 elif settings is not None and not settings["temporary"]:  # A later declaration made it stay.

@@ -1,4 +1,4 @@
-"""What the transport changes in a Celery worker.
+"""Makes a Celery worker acknowledge a task before it begins.
 
 Celery leaves an early acknowledgement to its event loop, and begins the task at once. A task that blocks that
 loop, holds the GIL or kills its worker would then run again. So the acknowledgement is sent when the pool
@@ -39,7 +39,7 @@ _serials: Final = count(1)
 
 @cache
 def prepare(driver: str) -> None:
-    """Call it before the worker starts its pool, and looks whether it can run mingle and gossip. Without
+    """Call it before the worker starts its pool, and checks whether it can run mingle and gossip. Without
     mingle, a new worker would not learn which tasks are revoked."""
     Mingle.compatible_transports.add(driver)
     Gossip.compatible_transports.add(driver)

@@ -1,4 +1,4 @@
-"""What the cluster knows of a chord, and which worker sends its body.
+"""A chord's state in the cluster, and which worker sends its body.
 
 A chord has four entries in the map of results, whose keys begin with the chord's key:
 
