@@ -517,7 +517,6 @@ class StateFeed:
             self._sleeper.wake()
 
     def end(self) -> None:
-        """The client was closed."""
         self._ended = True
         self._sleeper.wake()
 

@@ -130,7 +130,6 @@ class HeldPartition(HeldLease):
             self._place = self._holds.join(self._place, self)
 
     def release(self) -> None:
-        """Ends one :meth:`hold`."""
         super().release()
         self._count -= 1
         if not self._count:
@@ -184,7 +183,6 @@ class Holds:
         """When the driver has to call :meth:`tick`."""
 
     def of(self, name: tuple[str, str]) -> list[Place]:
-        """Returns the places of a name."""
         return list(self._places.get(name, ()))
 
     def join(self, wanted: Place, holder: HeldPartition) -> Place:

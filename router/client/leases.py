@@ -47,7 +47,6 @@ class HeldLease:
         self._lease.hold()
 
     def release(self) -> None:
-        """Ends one :meth:`hold`."""
         self._lease.release()
 
 

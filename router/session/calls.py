@@ -279,7 +279,6 @@ class QueryEncoder:
         """The arguments from which ``_header`` was made."""
 
     def encode(self, call: Call, epoch: int, bound: int = 0) -> bytes:
-        """The record of a query, for its consistency level."""
         slot, primitive, partition, size = call.slot, call.primitive, call.partition, len(call.args)
         fields = (
             slot, epoch, primitive.slot, primitive.revision, partition, call.type, call.op, call.read, bound,
@@ -357,7 +356,6 @@ class CallQueue:
         return calls
 
     def cancel(self, call: Call) -> None:
-        """Removes a call that waits here."""
         call.is_cancelled = True
         call.queue = None
         self._dead += 1
@@ -377,7 +375,6 @@ class QueryQueue(CallQueue):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether an answer is outstanding."""
         return bool(self._asked)
 
     def take(self) -> Call | None:
@@ -397,7 +394,6 @@ class QueryQueue(CallQueue):
             del self._asked[call]
 
     def take_slots(self, slots: frozenset[int]) -> list[Call]:
-        """Removes and returns the queries of these slots."""
         found = [call for call in self._asked if call.slot in slots]
         for call in found:
             call.forget_request()
@@ -486,7 +482,6 @@ class SessionContext:
             self.finished.append(call)
 
     def conclude(self, call: Call, answer: Answer) -> None:
-        """Sets a call's outcome by its answer."""
         code = answer.code
         if code <= Code.CONDITION or code == Code.UNKNOWN_PRIMITIVE:
             self.finish(call, answer)

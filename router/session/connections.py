@@ -142,7 +142,6 @@ class Connections:
         return self.take_frames(), close, dial
 
     def take_frames(self) -> list[tuple[int, bytes]]:
-        """Returns only what it has to send."""
         if self._outgoing:
             for outgoing in self._outgoing.values():
                 outgoing.cut()
@@ -198,7 +197,6 @@ class Connections:
         self._map_ms = now_ms
 
     def _refresh_map(self, now_ms: int) -> None:
-        """Requests the shard map if it may be out of date."""
         if now_ms >= self._map_ms + REFRESH_MS:
             for link in self.routes.nodes.values():
                 if link.is_fit:
@@ -281,7 +279,6 @@ class Connections:
             self.wake_by(link.heard_ms + quiet_ms)
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts timeouts, because the process was paused."""
         for link in self.routes.links.values():
             link.heard_ms = now_ms
 

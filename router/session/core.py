@@ -358,7 +358,6 @@ class SessionCore:
         self._dropped(now_ms, link)
 
     def _dropped(self, now_ms: int, link: NodeLink) -> None:
-        """Sends the unanswered requests of a lost connection again."""
         self.node_requests.dropped(link)
         self._reads.dropped(link)
         self.watches.dropped(link)

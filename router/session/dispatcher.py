@@ -98,7 +98,6 @@ class Dispatcher:
         return call
 
     def count(self, call: Call) -> Call:
-        """Counts one more call under way."""
         self._calls += 1
         self._bytes += call.size
         return call
@@ -175,7 +174,6 @@ class Dispatcher:
         return Position.at(shard_map.cluster_id, primitive, revisions)
 
     def _seen(self, owner: GroupId, slot: int) -> int:
-        """The highest revision that the client has seen of a slot."""
         group = self.groups.get(owner)
         seen = 0 if group is None else group.seen_in(slot)
         inherited = self._inherited.get(slot)

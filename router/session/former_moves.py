@@ -164,7 +164,7 @@ class MovedRegistration(ProbingRegistration):
         """Whether to keep the row alive although the slot is idle.
 
         The slot may return to its source before an abandoned row has expired. The probe would then fail, and
-        cost the client what it holds there. A registration in ``barred_in`` can never begin a new row."""
+        cost the client what it holds there. A registration in ``barred_in`` is refused in any case."""
         if now_ms < self._wanted_until_ms:
             return True
         source, pipeline = self._source, self.pipelines.get(self.slot)

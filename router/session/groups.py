@@ -152,7 +152,6 @@ class GroupSession(Pace):
             self.pipeline(call.slot).settle(call)
 
     def expects(self, call: Call) -> bool:
-        """Whether an answer to the call still matters."""
         if call.kind != CallKind.COMMAND:
             return self.queries.expects(call)
         return self.commands_of(call.slot).expects(call)
@@ -251,7 +250,6 @@ class GroupSession(Pace):
     # --- Time ---------------------------------------------------------------------------------------
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts timeouts, because the process was paused."""
         if self.waiting_since_ms is not None:
             self.waiting_since_ms = now_ms
         for registration in self.registrations():
@@ -354,7 +352,6 @@ class GroupSession(Pace):
             self.commands_of(call.slot).hold_back(call.slot)
 
     def retry_refused(self, now_ms: int) -> None:
-        """Sends refused calls again when it is time."""
         if self._has_refused and now_ms >= self._refused_until_ms:
             self._release_refused()
 

@@ -86,7 +86,6 @@ class Joins(SlotCommands):
 
     @property
     def is_owed_answer(self) -> bool:
-        """Whether an answer is outstanding."""
         return any(one.request is not None and one.request.link is not None for one in self._joins.values())
 
     def lease_state(self, now_ms: int) -> str:

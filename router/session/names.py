@@ -211,7 +211,6 @@ class NameResolver:
         return ready
 
     def forget(self, ref: Reference, primitive: PrimitiveId) -> None:
-        """Forgets a primitive that was deleted."""
         entry = self._entries.get((ref.namespace, ref.name))
         if entry is not None and entry.found is not None and entry.found.revision == primitive.revision:
             entry.found = None
@@ -278,7 +277,6 @@ class NameResolver:
         return self._set_slot(call, ref, ref.primitive, ref.spread)
 
     def _set_slot(self, call: Call, ref: Reference, primitive: PrimitiveId, spread: int) -> list[Call]:
-        """Sets the call's slot, now that the primitive is known."""
         shard_map = self._context.shard_map
         if call.kind == CallKind.RESOLVE or shard_map is None:
             self._context.finish(call, _RESOLVED)
@@ -303,7 +301,6 @@ class NameResolver:
         return self._set_min_revision(call, shard_map.cluster_id, spread)
 
     def _set_min_revision(self, call: Call, cluster_id: bytes, partitions: int) -> list[Call]:
-        """Sets the minimum revision of a causal query from its position."""
         wanted = call.replica_read
         if wanted is not None and wanted.position is not None:
             try:

@@ -108,12 +108,10 @@ class NodeRequests:
 
     @property
     def failures(self) -> dict[str, str]:
-        """The reason for each known address; empty while a node is connected."""
         return self._connections.routes.failures
 
     @property
     def is_refused(self) -> bool:
-        """Whether no node is connected and every address has refused."""
         return self._connections.routes.is_refused
 
     @property

@@ -1,7 +1,8 @@
 """A pipeline: the commands of one session in one slot. ``registrations.py`` has the theory.
 
-A command gets the next sequence when it is first sent, and many may be under way at once. The group applies
-them strictly in order, so no sequence may be skipped: a no-op takes that of a cancelled or refused command.
+A command gets the next *sequence* (its sequence number) when it is first sent, and many may be under way at
+once. The group applies them strictly in order, so no sequence may be skipped: a no-op takes that of a
+cancelled or refused command.
 
 Each command also acknowledges earlier answers, which the group then drops. A deferred command, such as a
 lock's, may wait for hours. So the client acknowledges all sequences up to one, with the deferred ones as
@@ -103,7 +104,6 @@ class Pipeline:
 
     @property
     def has_sequences(self) -> bool:
-        """Whether any command has got a sequence."""
         return self._next > 1
 
     def calls(self) -> list[Call]:
@@ -133,7 +133,6 @@ class Pipeline:
         return not self.plain and all(call.is_cancelled or call.answered for call in self.deferred.values())
 
     def is_sendable(self, window: int) -> bool:
-        """Whether a command can be sent now."""
         return bool(self._resend) or (len(self.waiting) > 0 and len(self.plain) < window)
 
     def next(self, window: int) -> Call | None:

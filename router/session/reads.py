@@ -88,7 +88,6 @@ class ReplicaReads:
         reads.waiting.push(call)
 
     def cancel(self, call: Call) -> None:
-        """Forgets a query that was sent."""
         call.forget_request()
         reads = self._groups.get(GroupId(call.group))
         if reads is not None:
@@ -170,7 +169,6 @@ class ReplicaReads:
         return _linearizable([call])
 
     def dropped(self, link: NodeLink) -> None:
-        """Queues the queries of a lost connection again."""
         for reads in self._groups.values():
             reads.requeue(link)
 
@@ -189,7 +187,6 @@ class ReplicaReads:
         return moved
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts timeouts, because the process was paused."""
         for reads in self._groups.values():
             reads.asked = dict.fromkeys(reads.asked, now_ms)
 

@@ -152,7 +152,6 @@ class Registration(SlotCommands):
 
     @property
     def has_work(self) -> bool:
-        """Whether there may be something to send."""
         state = self.state
         return bool(self.active) or state is _REGISTERING or state is _LAPSED or state is _LEAVING
 
@@ -254,7 +253,6 @@ class Registration(SlotCommands):
         self._register_request = call
 
     def leave(self) -> None:
-        """Ends the registration."""
         if self.state not in (_READY, _LAPSED) or self.lease is None:
             return
         self.lease.lose()  # First, because the group may grant the locks again before its answer arrives.

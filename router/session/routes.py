@@ -101,7 +101,6 @@ class NodeLink:
 
     @property
     def owes_answer(self) -> bool:
-        """Whether the node should send something soon."""
         return self.prompt > 0 or self.awaited or self.probed
 
     @property

@@ -214,7 +214,6 @@ class SessionWatch:
 
     @property
     def is_keyed(self) -> bool:
-        """Whether the watch is for one key."""
         return not self.flags & WatchFlag.PREFIX
 
     @property

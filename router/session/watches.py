@@ -177,7 +177,6 @@ class Watches:
             self._drop(now_ms, watch)
 
     def fail_all(self, now_ms: int, error: QuorateError) -> None:
-        """Ends all watches with an error."""
         for watch in list(self._watches):
             self.fail(now_ms, watch, error)
 
@@ -378,7 +377,6 @@ class Watches:
             stream.credit_due = 0
 
     def _retry_later(self, now_ms: int, stream: WatchStream) -> None:
-        """Delays the next request for the stream, longer each time."""
         stream.tries += 1
         stream.retry_ms = now_ms + doubled_ms(RETRY_FIRST_MS, stream.tries, RETRY_MAX_MS)
         self._connections.wake_by(stream.retry_ms)
@@ -386,7 +384,6 @@ class Watches:
     # --- Received frames ----------------------------------------------------------------------------
 
     def on_watching(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
-        """Handles a WATCHING: a node serves a stream."""
         number, _, revision = decode_watching(payload)
         stream = self._stream(link, number)
         if stream is None:
@@ -448,7 +445,6 @@ class Watches:
             self.wake(watch)
 
     def on_ended(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
-        """Handles a WATCH_ENDED: a node serves a stream no more."""
         number, code, text = decode_watch_ended(payload)
         stream = self._stream(link, number)
         if stream is None or stream.session is None:
@@ -516,7 +512,6 @@ class Watches:
                 self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
 
     def reset_timeouts(self, now_ms: int) -> None:
-        """Restarts timeouts, because the process was paused."""
         for stream in self._asking:
             stream.asked_ms = now_ms
 

@@ -216,7 +216,6 @@ def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
 
 
 def _load_own(context: ssl.SSLContext, cert: str, key: str | None) -> None:
-    """Loads a certificate and its key."""
     try:
         context.load_cert_chain(cert, key, password="")  # Without one it would ask at the terminal.
     except OSError as error:

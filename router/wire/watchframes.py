@@ -160,7 +160,6 @@ def _decode_event(payload: bytes, at: int, end: int) -> tuple[tuple[WireEvent, i
 
 
 def encode_watch(request: WatchRequest) -> bytes:
-    """Encodes a WATCH frame."""
     return encode_control(FrameKind.WATCH, list(request))
 
 
@@ -219,7 +218,6 @@ def decode_watch_ended(payload: bytes) -> tuple[int, int, str]:
 
 
 def encode_watermarks(marks: list[Watermark]) -> bytes:
-    """Encodes a MARKS frame."""
     return encode_control(FrameKind.MARKS, [_watermark_item(mark) for mark in marks])
 
 

@@ -72,7 +72,6 @@ class Channel(StdChannel):
 
     @property
     def is_open(self) -> bool:
-        """Whether it can be used."""
         return self.connection is not None
 
     @property
@@ -114,7 +113,6 @@ class Channel(StdChannel):
         topology.delete_exchange(exchange)
 
     def exchange_bind(self, destination: str = "", source: str = "", **_: Any) -> None:
-        """Raises ChannelError."""
         raise ChannelError(f"Quorate cannot bind the exchange {destination!r}; bind its queues to {source!r}")
 
     exchange_unbind = exchange_bind
@@ -178,7 +176,6 @@ class Channel(StdChannel):
 
     @_calling
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
-        """Removes a binding."""
         if (local := self._local(queue)) is not None:
             self._open.local_queues.unbind(local, exchange, routing_key or "")
         else:

@@ -53,7 +53,6 @@ class Envelope:
 
     @property
     def is_large(self) -> bool:
-        """Whether the value needs parts."""
         return self.size > VALUE_BYTES_MAX
 
     def joined(self) -> bytes:

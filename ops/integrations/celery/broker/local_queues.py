@@ -61,7 +61,6 @@ class LocalDelivery:
     is_repetition: bool = False
 
     def acknowledge(self, then: Callable[[], object] | None = None) -> None:
-        """Forgets it."""
         if then is not None:
             then()
 
@@ -124,7 +123,6 @@ class LocalQueue:
         self._inbox.wake()
 
     def pop(self) -> LocalDelivery:
-        """Returns the next message."""
         return self._pop(max(self._by_priority))
 
     def clear(self) -> int:
@@ -195,7 +193,6 @@ class LocalQueues:
             self._inbox.fail(BrokerUnavailable(f"the watch of the exchange {exchange!r} has ended: {reason}"))
 
     def unbind(self, queue: LocalQueue, exchange: str, key: str) -> None:
-        """Removes a binding."""
         with self._inbox.changed:
             queue.bindings.discard((exchange, key))
             self._close_unused_watches()
@@ -216,7 +213,6 @@ class LocalQueues:
             watch.close()
 
     def close(self) -> None:
-        """Removes all queues."""
         with self._inbox.changed:
             self.by_name.clear()
             self._close_unused_watches()

@@ -141,7 +141,6 @@ class SharedDelivery:
 
     @property
     def value(self) -> Any:
-        """The envelope's value."""
         return self.task.value
 
     @property
@@ -208,7 +207,6 @@ class Prefetcher:
         return len(self._taken)
 
     def pop(self) -> SharedDelivery:
-        """Returns the next message."""
         self._room -= 1
         return SharedDelivery(self._outcomes, self._queue, self._taken.popleft())
 

@@ -174,7 +174,6 @@ class Topology:
         self._set(_path("exchange", exchange, "binding", key, queue), self.require_queue(queue))
 
     def unbind(self, exchange: str, key: str, queue: str) -> None:
-        """Removes a binding of a shared queue."""
         self._remove("exchange", exchange, "binding", key, queue)
 
     def bindings(self) -> list[tuple[str, str, str]]:
@@ -342,7 +341,6 @@ class Topology:
         return self._map.compare_and_set(key, old, new, timeout=self._timeout)
 
     def close(self) -> None:
-        """Ends all uses."""
         for queue in list(self._uses):
             self.stop_using(queue)
 
@@ -368,7 +366,6 @@ def _keeper(client: Client, options: Options, process: int) -> Keeper:
 
 
 def keeper_of(client: Client, options: Options) -> Keeper:
-    """Returns the :class:`Keeper` of this process."""
     return _keeper(client, options, os.getpid())
 
 
