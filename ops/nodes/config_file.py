@@ -8,18 +8,20 @@ from __future__ import annotations
 
 import difflib
 from pathlib import Path
-from typing import Any, Final, Literal, get_args, get_origin
+from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.toml_files import key_of, read_table
-from quorate.ops.nodes.config import Options, data_directory, is_address
+from quorate.ops.nodes.config import data_directory
+from quorate.ops.nodes.hosts import parse_address
+from quorate.ops.nodes.options import DECLARED, Options, flag_of
 
 _NOT_OFFERED: Final = frozenset({"http"})
 """Keys that are reserved for later releases."""
-_PATHS: Final = frozenset({"tls-cert", "tls-key", "tls-ca", "audit"})
-"""Keys whose files are relative to this one."""
+_PATHS: Final = {flag_of(name) for name, option in DECLARED.items() if option.metavar == "FILE"}
+"""Keys whose paths are relative to the file."""
 
 
 def read_file(path: Path, *, with_data: bool = True) -> Options:
@@ -27,7 +29,7 @@ def read_file(path: Path, *, with_data: bool = True) -> Options:
     Failure."""
     path = path.expanduser()
     table = read_table(path)
-    types = {field.encode_name: field.type for field in msgspec.structs.fields(Options)}
+    types = {flag_of(name): kind for name, kind in get_type_hints(Options).items()}
     found: dict[str, Any] = {}
     for written, value in table.items():
         key = key_of(written)
@@ -53,8 +55,12 @@ def read_file(path: Path, *, with_data: bool = True) -> Options:
 def _check_nodes(path: Path, nodes: dict[str, Any], types: dict[str, Any]) -> None:
     """Raises Failure for an option below ``[cluster]``: in TOML, every line below belongs to that table."""
     for name, value in nodes.items():
-        if key_of(name) in types and not is_address(value):
-            raise Failure(f"{path}: {name!r} is below [cluster], which lists nodes; move it above")
+        if key_of(name) not in types:
+            continue
+        try:  # With an address, it is a node that is named like an option.
+            parse_address(value if isinstance(value, str) else "", name)
+        except Failure:
+            raise Failure(f"{path}: {name!r} is below [cluster], which lists nodes; move it above") from None
 
 
 def _value(path: Path, key: str, value: Any, kind: Any) -> Any:

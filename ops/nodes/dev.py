@@ -1,6 +1,6 @@
-"""``quorate dev``: runs a cluster on this computer, each node in its own process.
+"""``quorate dev``: runs a cluster on this host, each node in its own process.
 
-A supervisor starts the nodes, since a user's cluster goes on when a node dies: the node is started again.
+A supervisor starts the nodes, and restarts any that dies.
 """
 
 from __future__ import annotations
@@ -13,19 +13,32 @@ import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 from urllib.parse import urlencode
 
+import msgspec
 import trio
 
+from quorate.ops.cli.arguments import Directory, Flag, Whole
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, leaf, notice, one_line
+from quorate.ops.cli.logs import Level
+from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, received
-from quorate.ops.nodes.config import Leaders, OrderingName
-from quorate.ops.nodes.supervisor import PAUSE_S, Ended, Event, Ready, Service, Started, supervise
+from quorate.ops.nodes.options import (
+    DECLARED,
+    GROUPS_DEFAULT,
+    Duration,
+    Leaders,
+    Options,
+    OrderingName,
+    Repeated,
+    Version,
+    as_flags,
+)
+from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, supervise
 from quorate.primitives.errors import QuorateError
-from quorate.router.client.client import connect
 from quorate.router.lines import write_line
 from quorate.router.tls.certificates import Tls
 
@@ -38,7 +51,12 @@ PEER_PORTS: Final = 100
 DASHBOARD_PORT: Final = 99
 """The port of the first node's dashboard is ``--port`` plus this, behind the client ports of all nodes."""
 ETCD_PORT: Final = 2379
-"""The port at which etcd's own clients look for it."""
+"""The default port of etcd's own clients."""
+NODES_MAX: Final = 9
+PER_NODE: Final = frozenset({"data", "etcd", "grpc"})
+"""Flags of ``dev`` from which each node derives its own value."""
+_NOT_INITIAL: Final = dict.fromkeys(("groups", "replicas", "leaders", "ordering"))
+"""Unsets the options that only the initial members take."""
 _PROBE_S: Final = 5.0
 _PAUSE_S: Final = 0.1
 
@@ -61,29 +79,56 @@ class DevNode:
         return self.client_port + PEER_PORTS
 
 
-@dataclass(frozen=True, slots=True)
+@Parameter()
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DevOptions:
-    """The options of ``quorate dev``."""
+    """The flags of ``quorate dev``. Those named like an option of ``serve`` go to the nodes."""
 
-    nodes: int
-    port: int
-    data: Path | None
-    groups: int
-    replicas: int | None
-    leaders: Leaders
-    restart: bool
-    log_level: str
-    machines: tuple[str, ...] = ()
-    """Modules with state machines of the user."""
-    tls: bool = False
-    tracing: bool = False
-    etcd: int | None = None
-    """The first node's port for clients of etcd; None: there is none."""
-    etcd_flags: tuple[str, ...] = ()
-    """More flags of ``quorate serve`` about clients of etcd."""
-    grpc: int | None = None
-    """The first node's port for the gRPC API; None: there is none."""
+    nodes: Whole = 3
+    """Number of nodes."""
+    port: Whole = 7400
+    """Client port of the first node; the others use the next ports. Peer ports are 100 higher."""
+    data: Directory | None = None
+    """Directory for the data. Default: a temporary directory that is deleted at the end. A cluster that
+    exists there keeps its groups, replicas, leaders and ordering."""
+    groups: Whole = GROUPS_DEFAULT
+    """Number of data groups."""
+    replicas: Whole | None = None
+    """Copies of each group. Default: 3, or fewer if there are fewer nodes."""
+    leaders: Leaders = "together"
+    """together: one node leads all groups, which is faster on one host. spread: each node leads a share."""
+    no_restart: Flag = False
+    """Do not restart a node that dies."""
+    machine: Annotated[Repeated | None, Parameter(metavar="MODULE")] = None
+    """Module with state machines of your own that clients may use, such as shop.auctions. May be repeated."""
+    tls: Flag = False
+    """Encrypt all connections, with certificates in the directory for the data."""
+    tracing: Flag = False
+    """Export OpenTelemetry spans of the calls that clients trace. The variables OTEL_… in the environment say
+    where."""
+    grpc: Annotated[Whole | None, Parameter(metavar="PORT")] = None
+    """Serve the gRPC API, too: at this port of the first node, and the next ports of the others."""
+    etcd: Annotated[Whole | None, Parameter(metavar="PORT")] = None
+    """Serve the etcd API, too: at this port of the first node, and the next ports of the others."""
+    etcd_max_txn_ops: Whole | None = None
+    """Maximum number of checks in an etcd transaction, and of steps in each branch. Default: 128."""
+    etcd_progress_interval: Duration | None = None
+    """Time between progress notices to idle etcd watches that ask for them. Default: 10m."""
+    etcd_tls_min_version: Version | None = None
+    """The lowest TLS version for etcd clients. Default: 1.3."""
+    etcd_compact_after: Duration | None = None
+    """Compact the revisions of etcd's key spaces that have been out of date for this long, as in 1h."""
+    etcd_compact_revisions: Whole | None = None
+    """Instead: keep this many revisions before the latest, and compact the others."""
     ordering: OrderingName | None = None
+    """The protocol of the data groups: raft (default) or nopaxos."""
+    log_level: Level = "error"
+    """Lowest level that the nodes log to standard error."""
+
+    def shared(self) -> Options:
+        """The options of ``serve`` that are the same for all nodes."""
+        names = {field.name for field in fields(self)} & DECLARED.keys() - PER_NODE
+        return Options(**{name: getattr(self, name) for name in names})
 
 
 def place(options: DevOptions, directory: Path, number: int, *, joined: bool = False) -> DevNode:
@@ -92,61 +137,50 @@ def place(options: DevOptions, directory: Path, number: int, *, joined: bool = F
 
 
 def layout(options: DevOptions, directory: Path) -> list[DevNode]:
-    """The founding nodes and those that were added since, without those that the cluster has removed."""
-    founders = [place(options, directory, number) for number in range(1, options.nodes + 1)]
+    """The initial members and those that were added since, without those that the cluster has removed."""
+    initial = [place(options, directory, number) for number in range(1, options.nodes + 1)]
     joined = [
         place(options, directory, number, joined=True)
         for number in range(1, PEER_PORTS)
         if (directory / f"n{number}" / "admission").exists()
     ]
-    nodes = {node.name: node for node in (*founders, *joined)}.values()
+    nodes = {node.name: node for node in (*initial, *joined)}.values()
     return [node for node in nodes if not (node.directory / "removed").exists()]
 
 
 def command(node: DevNode, options: DevOptions) -> list[str]:
     """The command that runs ``node``."""
-    program = [
-        sys.executable, "-P", "-m", "quorate", *_serve(node, options), "--until-eof",
-        *(("--admin", node.dashboard) if node.dashboard else ()),
-        "--log-level", options.log_level, *(("--tracing",) if options.tracing else ()),
-        *(word for module in options.machines for word in ("--machine", module)),
-    ]
     if node.joined:
-        return program
-    founders = (place(options, node.directory.parent, number) for number in range(1, options.nodes + 1))
-    cluster = ",".join(f"{one.name}={HOST}:{one.peer_port}" for one in founders)
-    replicas = [] if options.replicas is None else ["--replicas", str(options.replicas)]
-    return [
-        *program, "--cluster", cluster, "--groups", str(options.groups), *replicas,
-        "--leaders", options.leaders, *(("--ordering", options.ordering) if options.ordering else ()),
-    ]
+        flags = _serve(node, options, **_NOT_INITIAL)
+    else:
+        initial = (place(options, node.directory.parent, number) for number in range(1, options.nodes + 1))
+        cluster = ",".join(f"{one.name}={HOST}:{one.peer_port}" for one in initial)
+        flags = _serve(node, options, cluster=cluster)
+    return [sys.executable, "-P", "-m", "quorate", *flags, "--until-eof"]
 
 
-def _serve(node: DevNode, options: DevOptions) -> list[str]:
-    return [
-        "serve", "--name", node.name, "--data", str(node.directory), "--listen", f"{HOST}:{node.client_port}",
-        "--peer", f"{HOST}:{node.peer_port}", *(_tls_flags(node) if options.tls else ()),
-        *(() if options.etcd is None else ("--etcd", f"{HOST}:{_nth_port(node, options.etcd)}")),
-        *options.etcd_flags,
-        *(() if options.grpc is None else ("--grpc", f"{HOST}:{_nth_port(node, options.grpc)}")),
-    ]
+def _serve(node: DevNode, options: DevOptions, **more: str | None) -> list[str]:
+    """The arguments of ``quorate`` that run ``node``. ``more`` overrides options of ``serve``."""
+    own = {
+        "name": node.name, "data": str(node.directory), "listen": f"{HOST}:{node.client_port}",
+        "peer": f"{HOST}:{node.peer_port}", "admin": node.dashboard or None,
+    }
+    for name, first in (("etcd", options.etcd), ("grpc", options.grpc)):
+        own[name] = None if first is None else f"{HOST}:{_nth_port(node, first)}"
+    if options.tls:
+        certs = node.directory.parent / CERTIFICATES
+        files = {"tls_cert": f"{node.name}.crt", "tls_key": f"{node.name}.key", "tls_ca": "ca.crt"}
+        own |= {name: str(certs / file) for name, file in files.items()}
+    return ["serve", *as_flags(msgspec.structs.replace(options.shared(), **own, **more))]
 
 
 def _nth_port(node: DevNode, first: int) -> int:
-    """The node's port for etcd or the gRPC API, if ``first`` is that of n1."""
+    """The node's port for the etcd or gRPC API, if ``first`` is that of n1."""
     return first + int(node.name[1:]) - 1
 
 
 def _ports_from(nodes: Iterable[DevNode], first: int) -> list[int]:
     return [_nth_port(node, first) for node in nodes]
-
-
-def _tls_flags(node: DevNode) -> list[str]:
-    certs = node.directory.parent / CERTIFICATES
-    return [
-        "--tls-cert", str(certs / f"{node.name}.crt"), "--tls-key", str(certs / f"{node.name}.key"),
-        "--tls-ca", str(certs / "ca.crt"),
-    ]
 
 
 def create_certificates(directory: Path, nodes: Sequence[str]) -> Tls:
@@ -173,10 +207,8 @@ def next_node(options: DevOptions, directory: Path) -> DevNode:
 
 def joining(options: DevOptions, directory: Path, nodes: Sequence[DevNode]) -> list[str]:
     """The arguments of ``quorate`` that add the next node to the cluster of ``nodes``."""
-    machines = [word for module in options.machines for word in ("--machine", module)]
-    serve = _serve(next_node(options, directory), options)
-    tracing = ["--tracing"] if options.tracing else []
-    return [*serve, "--join", f"{HOST}:{nodes[0].peer_port}", *machines, *tracing]
+    member = f"{HOST}:{nodes[0].peer_port}"
+    return _serve(next_node(options, directory), options, join=member, log_level=None, **_NOT_INITIAL)
 
 
 @contextmanager
@@ -236,6 +268,8 @@ def with_dashboard(nodes: Sequence[DevNode], options: DevOptions) -> list[DevNod
 
 async def serves(address: str, tls: Tls | None = None) -> bool:
     """Whether the node at ``address`` serves clients and knows a leader of every group."""
+    from quorate.router.client.client import connect  # `serve` loads this module, too, but needs no client.
+
     with trio.move_on_after(_PROBE_S):
         try:
             async with connect(f"quorate://{address}", tls=tls) as client:
@@ -269,20 +303,14 @@ class Cluster:
     """The running cluster. It prints what its processes do."""
 
     def __init__(
-        self, nodes: Sequence[DevNode], data: str, joining: list[str], tls: Tls | None = None, *,
-        leads_together: bool = False, etcd: int | None = None, grpc: int | None = None,
+        self, options: DevOptions, directory: Path, nodes: Sequence[DevNode], tls: Tls | None
     ) -> None:
-        """``joining``: the arguments of ``quorate`` that add another node. ``tls``: a client's files.
-        ``leads_together``: whether one of several nodes leads all groups. ``etcd``: n1's port for
-        clients of etcd, and ``grpc`` for the gRPC API."""
-        self._grpc: Final = grpc
-        self._etcd: Final = etcd
+        """``tls``: a client's files."""
+        self._options: Final = options
+        self._directory: Final = directory
         self._tls: Final = tls
-        self._leads_together: Final = leads_together
         self._nodes: Final = {node.name: node for node in nodes}
-        self._data: Final = data
-        """Where the data is, and what becomes of it."""
-        self._joining: Final = joining
+        self._joining: Final = joining(options, directory, nodes)
         self._waiting: Final = set(self._nodes)
         """Nodes that have not been ready yet."""
 
@@ -314,17 +342,19 @@ class Cluster:
 
     async def _announce(self) -> None:
         """Prints ``ready:`` once every node serves clients, and a first command to try."""
+        options = self._options
         addresses = [f"{HOST}:{node.client_port}" for node in self._nodes.values()]
         for address in addresses:
             await _until_served(address, self._tls)
         _say(f"ready: {self._url(*addresses)}")
-        if self._etcd is not None:
-            ports = _ports_from(self._nodes.values(), self._etcd)
+        if options.etcd is not None:
+            ports = _ports_from(self._nodes.values(), options.etcd)
             _say(f"etcd: {','.join(f'{HOST}:{port}' for port in ports)}")
-        if self._grpc is not None:
-            url = self._url(*(f"{HOST}:{port}" for port in _ports_from(self._nodes.values(), self._grpc)))
+        if options.grpc is not None:
+            url = self._url(*(f"{HOST}:{port}" for port in _ports_from(self._nodes.values(), options.grpc)))
             _say(f"grpc: {url.replace('://', '+grpc://', 1)}")
-        _say(f"data: {self._data}")
+        fate = "kept" if options.data else "deleted when the cluster stops; --data DIR keeps it"
+        _say(f"data: {self._directory} ({fate})")
         _say("\nCtrl-C stops the cluster. Try this in another terminal (--help lists all commands):")
         _say(f"  {typed_program()} --url {shlex.quote(self._url(addresses[0]))} counter add visits")
         _say("\nAdd another node:")
@@ -332,9 +362,8 @@ class Cluster:
         for node in self._nodes.values():
             if node.dashboard:
                 _say(f"\nSee the cluster in a browser:\n  http://{node.dashboard}/")
-        if self._leads_together:
+        if options.leaders == "together" and len(self._nodes) > 1:
             _say("\nOne node leads all groups, which is faster on one machine; --leaders spread shares them.")
-
 
     def _url(self, *addresses: str) -> str:
         where = ",".join(addresses)
@@ -344,7 +373,7 @@ class Cluster:
         return f"quorates://{where}?{urlencode(files, safe='/')}"
 
 
-async def run(options: DevOptions, *, pause_s: float = PAUSE_S) -> int:
+async def run(options: DevOptions) -> int:
     """Runs the cluster until interrupted, or until a node cannot start. Returns the exit code."""
     if options.port + PEER_PORTS + options.nodes > 65536 or options.port < 1:
         raise Failure(f"--port {options.port}: the nodes' ports must be from 1 to 65535", USAGE)
@@ -359,30 +388,22 @@ async def run(options: DevOptions, *, pause_s: float = PAUSE_S) -> int:
         directory.mkdir(parents=True, exist_ok=True)
         names = [node.name for node in (*nodes, next_node(options, directory))]
         tls = create_certificates(directory, names) if options.tls else None
-        fate = "kept" if options.data else "deleted when the cluster stops; --data DIR keeps it"
         sending, receiving = trio.open_memory_channel[Event](len(nodes))
         with received(signal.SIGINT, *ENDING) as signals:
             async with trio.open_nursery() as nursery:
-                cluster = Cluster(
-                    nodes, f"{directory} ({fate})", joining(options, directory, nodes), tls,
-                    leads_together=options.leaders == "together" and len(nodes) > 1, etcd=options.etcd,
-                    grpc=options.grpc,
-                )
-                nursery.start_soon(cluster.follow, receiving)
+                nursery.start_soon(Cluster(options, directory, nodes, tls).follow, receiving)
                 async with sending:
                     for node in nodes:
                         service = Service(node.name, command(node, options), node.directory / "removed")
-                        nursery.start_soon(_supervise, service, sending.clone(), options.restart, pause_s)
+                        nursery.start_soon(_supervise, service, sending.clone(), not options.no_restart)
                 number = await anext(signals)
                 nursery.cancel_scope.cancel()
     return INTERRUPTED if number == signal.SIGINT else DONE
 
 
-async def _supervise(
-    service: Service, events: trio.MemorySendChannel[Event], restart: bool, pause_s: float
-) -> None:
+async def _supervise(service: Service, events: trio.MemorySendChannel[Event], restart: bool) -> None:
     async with events:
-        await supervise(service, events, restart=restart, pause_s=pause_s)
+        await supervise(service, events, restart=restart)
 
 
 def _say(line: str) -> None:

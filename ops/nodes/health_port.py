@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 import trio
 
 from quorate.ops.cli.exits import Failure
-from quorate.ops.nodes.config import Address
 from quorate.router.links.dialing import plain_reason
 from quorate.router.links.network import SYSTEM
+from quorate.shards.runtime.process.config import Address, address_text
 
 
 @asynccontextmanager
@@ -18,9 +18,9 @@ async def answering(
     address: Address | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]],
     warnings: Callable[[], dict[str, str]] = dict,
 ) -> AsyncIterator[None]:
-    """Answers health checks during the block. ``hosts``: the computer's names. ``problems`` returns the
+    """Answers health checks during the block. ``hosts``: the host's names. ``problems`` returns the
     conditions by name, each with what is wrong, or an empty text. ``warnings`` returns those that do not
-    keep the computer from serving. Raises Failure if it cannot listen."""
+    keep the host from serving. Raises Failure if it cannot listen."""
     if address is None:
         yield
         return
@@ -34,8 +34,8 @@ async def answering(
     try:
         listeners = await SYSTEM.listen(*address)
     except OSError as error:
-        raise Failure(f"cannot listen at --health {address}: {plain_reason(error)}") from error
-    port = HttpPort(None, host_names(*hosts, address.host), only_health=True, conditions=conditions)
+        raise Failure(f"cannot listen at --health {address_text(address)}: {plain_reason(error)}") from error
+    port = HttpPort(None, host_names(*hosts, address[0]), only_health=True, conditions=conditions)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(port.run, listeners)
         yield

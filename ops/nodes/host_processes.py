@@ -1,4 +1,4 @@
-"""``quorate serve --processes``: runs several nodes on this computer, and restarts those that die or hang.
+"""``quorate serve --processes``: runs several nodes on this host, and restarts those that die or hang.
 
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
 *k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
@@ -13,7 +13,7 @@ import math
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -27,16 +27,19 @@ import trio
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
 from quorate.ops.cli.signals import end_of_input, received
-from quorate.ops.nodes.config import CACHE_MIB_DEFAULT, Address, Options, Settings, settings
+from quorate.ops.nodes.config import Settings, listening, settings
 from quorate.ops.nodes.fitness import memory_limit, processors
 from quorate.ops.nodes.health_port import answering
+from quorate.ops.nodes.hosts import Address
 from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.options import CACHE_MIB_DEFAULT, Options
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
 from quorate.router.lines import write_line
 from quorate.router.links.dialing import plain_reason
 from quorate.router.links.network import SYSTEM
 from quorate.shards.logs import log
 from quorate.shards.replica.system.hosts import process_name
+from quorate.shards.runtime.process.config import NodeConfig, address_text
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.siblings import (
     foreign_store,
@@ -53,7 +56,7 @@ NODE_MIB: Final = 512
 """The memory that docs/planning.md asks for a node with the default cache."""
 STOP_S: Final = 25.0
 """For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
-_LOOK_S: Final = 0.2
+_POLL_S: Final = 0.2
 _STARTING: Final = "its process to start"
 Served = Callable[[], Awaitable[None]]
 
@@ -71,12 +74,12 @@ def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int
 
 
 def directory_of(data: Path, number: int) -> Path:
-    """The directory of a computer's node, counted from 1."""
+    """The directory of a host's node, counted from 1."""
     return data if number == 1 else data / f"+{number}"
 
 
 def further_numbers(data: Path) -> list[int]:
-    """Those of the nodes after the first that have a directory."""
+    """The numbers of the nodes after the first that have a directory."""
     return [number for number in range(2, PROCESSES_MAX + 1) if os.path.isdir(directory_of(data, number))]
 
 
@@ -122,45 +125,40 @@ def _delete(directory: Path, is_needed: bool) -> None:
 
 
 def settings_of(first: Settings, number: int, count: int) -> Settings:
-    """The settings of a computer's node, counted from 1."""
-    if number == 1:
-        return replace(first, health=None)
+    """The settings of a host's node, counted from 1, if the host is to run ``count`` nodes."""
+    return replace(first, node=_node_of(first.node, number, count))
 
-    def moved(address: Address) -> Address:
-        return address._replace(port=address.port + number - 1)
+
+def _node_of(first: NodeConfig, number: int, count: int) -> NodeConfig:
+    if number == 1:
+        return replace(first, health=None)  # The supervisor answers there, for all nodes.
+
+    def moved(address: tuple[str, int]) -> Address:
+        return Address(address[0], address[1] + number - 1)
 
     name = process_name(first.name, number)
-    advertised = tuple((moved(Address(*one)), space) for one, space in first.etcd_settings.advertise)
+    advertised = tuple((moved(one), space) for one, space in first.etcd_settings.advertise)
     members = first.cluster[first.name], *first.cluster.values(), *first.join
     return replace(
-        first, name=name, data=directory_of(first.data, number), listen=moved(first.listen),
+        first, name=name, data=directory_of(first.data, number), listen=first.listen and moved(first.listen),
         advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
         admin=first.admin and moved(first.admin), health=None,
         grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
         etcd_settings=replace(first.etcd_settings, advertise=advertised),
-        # With the first node's address it finds its cluster after the computer has got other addresses.
+        # With the first node's address it finds its cluster even after the host's addresses have changed.
         cluster={**first.cluster, name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)),
-        spare=False, leaves=number > count,
+        spare=False, engine=replace(first.engine, leaves=number > count),
     )
 
 
-def _addresses(one: Settings) -> Iterator[tuple[str, Address]]:
-    for flag in ("listen", "peer", "admin", "health", "grpc"):
-        if (address := getattr(one, flag)) is not None:
-            yield flag, address
-    yield from (("etcd", address) for address, _ in one.etcd)
-
-
-def _check(first: Settings, count: int) -> None:
-    """Raises Failure unless so many nodes can follow from the first one's settings."""
-    if first.database is not None:
-        raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
+def _check(first: NodeConfig, count: int) -> None:
+    """Raises Failure unless ``count`` nodes can be derived from the first one."""
     if first.peer is None:
         raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
     for (host, port), _ in first.etcd_settings.advertise:
         if port + count - 1 > 65535:
             raise Failure(f"--etcd-advertise {Address(host, port)}: {count} ports must fit below 65536")
-    ranges = sorted(_addresses(first), key=lambda one: one[1].port)
+    ranges = sorted(listening(first), key=lambda one: one[1].port)
     for at, (flag, address) in enumerate(ranges):
         last = address.port + (0 if flag == "health" else count - 1)
         needs = f"{count} processes need the ports {address.port} to {last} for --{flag}"
@@ -178,11 +176,15 @@ class Plan:
     def __init__(self, options: Options) -> None:
         """Raises Failure."""
         self.options: Final = msgspec.structs.replace(options, processes=None)
-        self.first: Final = settings(self.options)
-        self.count: Final = count_of(options.processes, self.first.cache_mib)
-        further = [] if self.first.database else further_numbers(self.first.data)
+        self.settings: Final = settings(self.options)
+        self.first: Final = self.settings.node
+        self.count: Final = count_of(options.processes, options.parsed("cache_mib"))
+        further = [] if self.settings.database else further_numbers(self.first.data)
         self.numbers: Final = sorted({*range(1, self.count + 1), *further})
+        """The nodes to run. Those above ``count`` are left from an earlier start, and leave the cluster."""
         if len(self.numbers) > 1:
+            if self.settings.database is not None:
+                raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
             _check(self.first, self.numbers[-1])
 
     async def run(self, *, until_eof: bool, served: Served | None = None) -> int:
@@ -192,25 +194,25 @@ class Plan:
         if len(self.numbers) == 1:
             from quorate.ops.nodes import serve  # loads the store, which no other command needs
 
-            return await serve.run(first, until_eof=until_eof, served=served)
+            return await serve.run(self.settings, until_eof=until_eof, served=served)
         await self._try_ports()
-        computer = _Computer(self, served)
-        hosts = first.name, first.advertise.host, first.cluster[first.name].host
+        host = _Host(self, served)
+        names = first.name, first.advertise[0], first.cluster[first.name][0]
         async with (
-            answering(first.health, hosts, computer.problems, computer.warnings),
+            answering(first.health, names, host.problems, host.warnings),
             trio.open_nursery() as nursery,
         ):
-            computer.scope = nursery.cancel_scope
-            nursery.start_soon(computer.until_signal)
+            host.scope = nursery.cancel_scope
+            nursery.start_soon(host.until_signal)
             if until_eof:
                 nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-            nursery.start_soon(computer.run)
-        await computer.manager.tell(status="stopped")
-        return computer.code
+            nursery.start_soon(host.run)
+        await host.manager.tell(status="stopped")
+        return host.code
 
     async def _try_ports(self) -> None:
         for number in self.numbers:
-            for flag, address in _addresses(settings_of(self.first, number, self.count)):
+            for flag, address in listening(_node_of(self.first, number, self.count)):
                 try:
                     for listener in await SYSTEM.listen(*address):
                         await listener.aclose()
@@ -221,8 +223,8 @@ class Plan:
                     ) from None
 
 
-class _Computer:
-    """The processes of this computer."""
+class _Host:
+    """The processes of this host."""
 
     def __init__(self, plan: Plan, served: Served | None) -> None:
         first, numbers = plan.first, plan.numbers
@@ -230,7 +232,7 @@ class _Computer:
         self._count: Final = plan.count
         self._numbers: Final = numbers
         self._served: Final = served
-        self._order: Final = msgspec.json.encode(plan.options).decode()
+        self._options_json: Final = msgspec.json.encode(plan.options).decode()
         self.manager: Final = ServiceManager()
         os.environ.pop("NOTIFY_SOCKET", None)  # Only this process speaks for the service.
         self._send, self._events = trio.open_memory_channel[Event](math.inf)
@@ -248,7 +250,7 @@ class _Computer:
     async def until_signal(self) -> None:
         with received(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
             self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
-            await self.manager.tell("STOPPING=1", status="handing leaderships over to other computers")
+            await self.manager.tell("STOPPING=1", status="handing leaderships over to other hosts")
             self.scope.cancel()
 
     async def run(self) -> None:
@@ -259,11 +261,11 @@ class _Computer:
             for number in self._numbers[1:]:
                 nursery.start_soon(self._run_further, number)
             await self._supervise(1)
-            # The cluster has removed the computer. The other nodes may not have handed over everything yet.
+            # The cluster has removed the host. The other nodes may not have handed over everything yet.
             others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
             while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
-                await trio.sleep(_LOOK_S)
-            # systemd would count an end before READY as a failure, and start the computer again.
+                await trio.sleep(_POLL_S)
+            # systemd would count an end before READY as a failure, and start the host again.
             await self.manager.tell("READY=1")
             self.scope.cancel()
 
@@ -306,8 +308,8 @@ class _Computer:
 
     async def _supervise(self, number: int) -> None:
         """Runs a node until the cluster has removed it."""
-        numbers = map(str, self._numbers)
-        command = sys.executable, "-P", "-m", __name__, f"{number}", f"{self._count}", self._order, *numbers
+        arguments = number, self._count, self._options_json, *self._numbers
+        command = sys.executable, "-P", "-m", __name__, *map(str, arguments)
         removed = directory_of(self._first.data, number) / "removed"
         name = process_name(self._first.name, number)
         service = Service(name, command, removed, STOP_S, partial(self._told, name))
@@ -341,17 +343,17 @@ class _Computer:
 
     def _check_ready(self) -> None:
         if self._is_member.is_set() and not self._ready.is_set() and not any(self._waits.values()):
-            write_line(sys.stdout, f"ready: {self._first.advertise}")
+            write_line(sys.stdout, f"ready: {address_text(self._first.advertise)}")
             self._ready.set()
 
     def problems(self) -> dict[str, str]:
-        """The conditions for the computer to be ready, each with what is wrong."""
+        """The conditions for the host to be ready, each with what is wrong."""
         found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
         is_stopping = self.scope.cancel_called or self._first.name not in found
-        return {**found, "stopping": "the computer is about to stop" if is_stopping else ""}
+        return {**found, "stopping": "the host is about to stop" if is_stopping else ""}
 
     def warnings(self) -> dict[str, str]:
-        """What needs attention although the computer serves."""
+        """What needs attention although the host serves."""
         further = [process_name(self._first.name, number) for number in self._numbers[1:]]
         return {"directories": foreign_stores(self._first.data, further)}
 
@@ -359,29 +361,29 @@ class _Computer:
         return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)
 
     def _serving(self) -> str:
-        return f"serving clients at {self._first.advertise} and the following ports"
+        return f"serving clients at {address_text(self._first.advertise)} and the following ports"
 
 
-def _lacks(own: Settings, running: RunningNode) -> str:
-    """What a node lacks to serve. The first one also misses each voter of its computer that cannot start."""
+def _lacks(own: NodeConfig, running: RunningNode) -> str:
+    """What a node lacks to serve. The first one also misses each voter of its host that cannot start."""
     return running.waits_for() or missing_directory(
         own.name, own.data, own.siblings, running.cluster.voters_away
     )
 
 
-def _main(number: int, count: int, numbers: list[int], order: str) -> int:
+def _main(number: int, count: int, numbers: list[int], options_json: str) -> int:
     """Runs one of the nodes."""
     from quorate.ops.nodes import serve  # loads the store, which the supervisor does not need
 
     try:
-        chosen = settings_of(settings(msgspec.json.decode(order, type=Options)), number, count)
+        chosen = settings_of(settings(msgspec.json.decode(options_json, type=Options)), number, count)
         logs.configure(chosen.log_level)
-        structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
+        structlog.contextvars.bind_contextvars(process=chosen.node.name)  # All write to one log.
         faulthandler.enable()  # For a node that is ended since it hangs.
         if number == 1:
-            siblings = frozenset(process_name(chosen.name, other) for other in numbers[1:])
-            chosen = replace(chosen, siblings=siblings)
-        lacks = partial(_lacks, chosen)
+            siblings = frozenset(process_name(chosen.node.name, other) for other in numbers[1:])
+            chosen = replace(chosen, node=replace(chosen.node, siblings=siblings))
+        lacks = partial(_lacks, chosen.node)
         return trio.run(partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
     except BaseException as error:  # Nothing above would report it to the user.
         return report(error)

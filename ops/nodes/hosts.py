@@ -1,17 +1,53 @@
-"""The hosts that users name on the command line."""
+"""The hosts and addresses that users name in flags and files."""
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.exits import Failure, UsageError
 from quorate.router.addresses import numeric_address
 
 _ADDRESS: Final = re.compile(r"(\[(?P<inner>[^\s\]]+)\]|(?P<host>[^\s:]+))(:\d+)?")
 """A host, perhaps with a port."""
 _LABEL: Final = re.compile(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?")
 """A part of a host name."""
+
+
+class Address(NamedTuple):
+    """A host name or IP address, and a port."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether it means all addresses of a host: a node can listen there, but clients cannot connect."""
+        number = numeric_address(self.host)
+        return number is not None and number.is_unspecified
+
+    @property
+    def loopback(self) -> bool:
+        """Whether only this host can reach it. Host names other than ``localhost`` count as reachable."""
+        number = numeric_address(self.host)
+        return self.host == "localhost" if number is None else number.is_loopback
+
+
+def parse_address(text: str, flag: str) -> Address:
+    """Parses ``HOST:PORT`` or ``[IPV6]:PORT``. Raises Failure."""
+    host, colon, port = text.rpartition(":")
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1]
+    elif ":" in host:
+        raise Failure(f"--{flag} {text}: write an IPv6 address in brackets: [{host}]:{port}")
+    if not colon or not host or any(character.isspace() for character in host):
+        raise Failure(f"--{flag} {text}: expected HOST:PORT")
+    if not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
+        raise Failure(f"--{flag} {text}: the port must be from 1 to 65535")
+    return Address(host, int(port))
 
 
 def host_of(given: str, *, wildcard: bool = False) -> str:

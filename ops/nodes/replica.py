@@ -5,15 +5,16 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import Failure
-from quorate.ops.nodes.config import Leaders, Options, settings
+from quorate.ops.nodes.config import settings
 from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.options import Leaders, Options, OrderingName
 from quorate.ops.nodes.serve import node_config
 from quorate.primitives.handles.blocks import for_any_task
 from quorate.primitives.public import publish
@@ -104,6 +105,13 @@ class ReplicaConfig:
     """Memory for the node's caches in MiB, for all groups together. Default: 96."""
     grpc: str | None = None
     """Address for the gRPC API, which programs in other languages use. Default: none."""
+    ordering: OrderingName | None = None
+    """The protocol of the data groups: ``"raft"`` (default) or ``"nopaxos"``. The same for every initial
+    member."""
+    election_min: float | None = None
+    """Use an election timeout of at least this many seconds, for nodes that are too far apart to elect a
+    leader without it. Default: the cluster's."""
+    # New fields go here and need a default, because pickles list the fields by position.
 
 
 class Replica:
@@ -203,29 +211,15 @@ def checked_config(
 
 
 def _options(config: ReplicaConfig) -> Options:
-    cluster, tls, advertised = config.cluster, config.tls or Tls(), config.etcd_advertise
-    return Options(
-        name=config.name, data=os.fspath(config.data), listen=config.listen, peer=config.peer,
-        admin=config.admin, health=config.health, advertise=config.advertise,
-        etcd=config.etcd if isinstance(config.etcd, str) else list(config.etcd),
-        etcd_advertise=advertised if isinstance(advertised, str) else list(advertised),
-        etcd_max_txn_ops=config.etcd_max_txn_ops, etcd_progress_interval=config.etcd_progress_interval,
-        etcd_tls_min_version=config.etcd_tls_min_version, etcd_compact_after=config.etcd_compact_after,
-        etcd_compact_revisions=config.etcd_compact_revisions, grpc=config.grpc,
-        cluster=dict(cluster) if isinstance(cluster, Mapping) else cluster,
-        join=config.join, spare=config.spare,
-        label=None if config.labels is None else [f"{name}={value}" for name, value in config.labels.items()],
-        machine=list(config.machines), groups=config.groups, replicas=config.replicas, leaders=config.leaders,
-        allow_plaintext=config.allow_plaintext, slow_ms=config.slow_ms, log_level=config.log_level,
-        tls_cert=_path(tls.cert), tls_key=_path(tls.key), tls_ca=_path(tls.ca),
-        audit=_path(config.audit), clients_per_address=config.clients_per_address,
-        clients_per_user=config.clients_per_user, allow_token_only=config.allow_token_only,
-        tracing=config.tracing, cache_mib=config.cache_mib,
+    """Each field gives the option of its name, except for those that have a more convenient form here."""
+    given = {field.name: getattr(config, field.name) for field in fields(ReplicaConfig)}
+    labels, tls = given.pop("labels"), given.pop("tls") or Tls()
+    given.update(
+        label=None if labels is None else [f"{name}={value}" for name, value in labels.items()],
+        machine=list(given.pop("machines")), tls_cert=tls.cert, tls_key=tls.key, tls_ca=tls.ca,
     )
-
-
-def _path(given: str | os.PathLike[str] | None) -> str | None:
-    return None if given is None else os.fspath(given)
+    paths = {name: os.fspath(value) for name, value in given.items() if isinstance(value, os.PathLike)}
+    return Options(**given | paths)
 
 
 publish(Replica, ReplicaConfig)

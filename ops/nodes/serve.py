@@ -23,8 +23,13 @@ from quorate.shards.frontends.monitoring.health import machines_lack
 from quorate.shards.frontends.monitoring.measured import OnDatabase
 from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, run_node
-from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
+from quorate.shards.runtime.process.config import (
+    NodeConfig,
+    NodeFailed,
+    NodeRemoved,
+    StartError,
+    address_text,
+)
 from quorate.shards.runtime.process.faults import keep_running
 
 ROLE_S: Final = 0.1
@@ -34,29 +39,13 @@ LOST_PERCENT_MAX: Final = 20
 
 
 def node_config(settings: Settings) -> NodeConfig:
-    """Converts ``settings`` for the node."""
-    cache_bytes = settings.cache_mib << 20
-    sixth = cache_bytes // 6
-    for_etcd = settings.etcd_settings
-    if settings.etcd:
-        from quorate.ops.backups.streaming import stream_backup  # which other nodes need not load
+    """The configuration to run the node with. It has the parts that a supervisor neither loads nor logs."""
+    node = replace(settings.node, engine=replace(settings.node.engine, lost_ppm=_lost_ppm()))
+    if not node.etcd:
+        return node
+    from quorate.ops.backups.streaming import stream_backup  # which other nodes need not load
 
-        for_etcd = replace(for_etcd, stream_backup=stream_backup)
-    return NodeConfig(
-        name=settings.name, data=settings.data, listen=settings.listen, peer=settings.peer,
-        admin=settings.admin, health=settings.health, etcd=settings.etcd, advertise=settings.advertise,
-        cluster=settings.cluster, join=settings.join, grpc=settings.grpc, ordering=settings.ordering,
-        spare=settings.spare, labels=settings.labels, machines=settings.machines, groups=settings.groups,
-        replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
-        allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,
-        clients_per_user=settings.clients_per_user, audit=settings.audit, tracing=settings.tracing,
-        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=for_etcd,
-        siblings=settings.siblings,
-        engine=EngineSettings(
-            slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth,
-            leaves=settings.leaves, lost_ppm=_lost_ppm(), election_ms_min=settings.election_ms_min,
-        ),
-    )
+    return replace(node, etcd_settings=replace(node.etcd_settings, stream_backup=stream_backup))
 
 
 def _lost_ppm() -> int:
@@ -78,7 +67,7 @@ async def run(
     for a supervisor that reads standard output. Raises Failure if the node cannot start or fails."""
     ended: list[int] = []
     manager = ServiceManager()
-    if settings.machines:
+    if settings.node.machines:
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
         async with trio.open_nursery() as nursery:
@@ -87,7 +76,7 @@ async def run(
                 nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
             beside = partial(_beside, settings, served)
             if settings.database is None:
-                await manager.tell(status=f"opening {settings.data}")
+                await manager.tell(status=f"opening {settings.node.data}")
                 running = await nursery.start(run_node, node_config(settings))
                 nursery.start_soon(beside, running)
                 if waits_for_supervisor is not None:
@@ -102,9 +91,8 @@ async def run(
                 ready, waits_for = trio.Event(), partial(_database_needs, process)
                 serving = partial(_serving, settings, process)
                 nursery.start_soon(_tell_roles, settings, process, ready)
-            nursery.start_soon(
-                keep_running, "telling the service manager", manager.report, ready, waits_for, serving
-            )
+            report = partial(manager.report, ready, waits_for, serving)
+            nursery.start_soon(keep_running, "telling the service manager", report)
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
         found = leaf(error)
         if isinstance(found, NodeRemoved):
@@ -123,14 +111,15 @@ async def run(
 async def _beside(
     settings: Settings, served: Callable[[], Awaitable[None]] | None, running: RunningNode
 ) -> None:
-    """What runs beside the node from when it serves."""
+    """Prints ``ready:`` once the node serves, and then runs ``served`` and the backups."""
     await running.ready.wait()
-    write_line(sys.stdout, f"ready: {settings.advertise}")
+    write_line(sys.stdout, f"ready: {address_text(settings.node.advertise)}")
     async with trio.open_nursery() as nursery:
         if served is not None:
             nursery.start_soon(keep_running, "the work beside the node", served)
         if settings.backup is not None:
-            schedule = Schedule(settings.backup, running.name, running.address, running.cluster, settings.tls)
+            tls = settings.node.tls
+            schedule = Schedule(settings.backup, running.name, running.address, running.cluster, tls)
             running.cluster.saves_backups = True
             nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
 
@@ -146,7 +135,8 @@ async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -
 
 
 async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:
-    """Prints a line whenever the process could take over anew. It is ``ready`` once its cache is loaded."""
+    """Prints ``standby:`` each time the process becomes able to take over. Sets ``ready`` once its cache is
+    loaded."""
     is_able, lack = False, ""
     while True:
         role, told, lack = process.role, lack, machines_lack(process)
@@ -156,7 +146,7 @@ async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event
         if role != "loading":
             ready.set()
         if is_able and not was_able:
-            write_line(sys.stdout, f"standby: {settings.advertise}")
+            write_line(sys.stdout, f"standby: {address_text(settings.node.advertise)}")
         await trio.sleep(ROLE_S)
 
 
@@ -168,7 +158,7 @@ def _database_needs(process: OnDatabase) -> str:
 
 def _serving(settings: Settings, process: OnDatabase | None) -> str:
     is_standby = process is not None and process.role == "standby"
-    return "standing by" if is_standby else f"serving clients at {settings.advertise}"
+    return "standing by" if is_standby else f"serving clients at {address_text(settings.node.advertise)}"
 
 
 async def _until_signal(scope: trio.CancelScope, manager: ServiceManager, ended: list[int]) -> None:

@@ -20,7 +20,8 @@ import trio
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import Failure, leaf, one_line
 from quorate.ops.cli.signals import received
-from quorate.ops.nodes.config import Options, settings
+from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.serve import node_config
 from quorate.ops.testing.requests import Start
 from quorate.ops.testing.severing import SeverableNetwork

@@ -16,8 +16,10 @@ import pytest
 
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
-from quorate.ops.nodes.config import Options, Settings, merge, settings
+from quorate.ops.nodes.config import settings
 from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.options import merge
+from quorate.shards.runtime.process.config import NodeConfig
 from tests.helpers.fake_kubernetes import refusing
 
 FOLDER = Path(__file__).parents[3] / "ops" / "deploy" / "container"
@@ -25,8 +27,8 @@ CONTAINERFILE = (FOLDER / "Containerfile").read_text()
 COMPOSE = (FOLDER / "compose.yaml").read_text()
 
 
-def started(words: list[str]) -> Settings:
-    """The settings of a node that ``quorate`` starts with these arguments."""
+def started(words: list[str]) -> NodeConfig:
+    """The configuration of a node that ``quorate`` starts with these arguments."""
     found, _, rest = build().find(words)
     assert isinstance(found, Command)
     _, named = found.bind(rest)
@@ -34,14 +36,14 @@ def started(words: list[str]) -> Settings:
     if config is not None:
         assert str(config) == "/etc/quorate.toml"
         config = read_file(FOLDER / "compose.toml")
-    return settings(merge(Options(**named), config))
+    return settings(merge(named["options"], config)).node
 
 
 def test_the_image_runs_a_node_as_its_own_user() -> None:
     [command] = re.findall(r"^CMD (\[.*\])$", CONTAINERFILE, re.MULTILINE)
     node = started(json.loads(command))
     assert str(node.data).startswith("/var/lib/quorate/")
-    assert node.listen.port == 7400
+    assert node.listen[1] == 7400
     assert re.findall(r"^USER (.*)$", CONTAINERFILE, re.MULTILINE) == ["7400:7400"]
 
 

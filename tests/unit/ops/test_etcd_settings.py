@@ -1,4 +1,4 @@
-"""The settings for clients of etcd reach the node from flags, files and programs."""
+"""The settings of the etcd API reach the node from flags, files and programs."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.nodes.config import Options, as_flags, settings
+from quorate.ops.nodes.config import settings
 from quorate.ops.nodes.dev import DevOptions, command, joining, layout
 from quorate.ops.nodes.host_processes import settings_of
+from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
 from quorate.shards.runtime.process.config import EtcdSettings
 
@@ -66,12 +67,11 @@ def test_each_process_of_a_host_advertises_the_next_port() -> None:
         name="n1", data="d", listen="127.0.0.1:1", peer="127.0.0.1:11", etcd="127.0.0.1:21/shop",
         etcd_advertise="outer:31/shop",
     ))
-    assert settings_of(first, 2, 2).etcd_settings.advertise == ((("outer", 32), "shop"),)
+    assert settings_of(first, 2, 2).node.etcd_settings.advertise == ((("outer", 32), "shop"),)
 
 
 def test_dev_gives_them_to_every_node(tmp_path: Path) -> None:
-    flags = as_flags(Options(etcd_max_txn_ops=500, etcd_compact_after="1h"))
-    options = DevOptions(2, 7400, None, 1, None, "together", True, "error", etcd=2379, etcd_flags=flags)
+    options = DevOptions(nodes=2, etcd=2379, etcd_max_txn_ops=500, etcd_compact_after="1h")
     nodes = layout(options, tmp_path)
     for words in (*(command(node, options) for node in nodes), joining(options, tmp_path, nodes)):
         assert "--etcd-max-txn-ops 500 --etcd-compact-after 1h" in " ".join(words)

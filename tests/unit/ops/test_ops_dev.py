@@ -63,6 +63,6 @@ def test_a_module_is_run_by_its_interpreter(monkeypatch: pytest.MonkeyPatch) -> 
 def test_ports_for_etcd_that_the_cluster_needs_itself_are_refused_with_others(
     tmp_path: Path, port: int, etcd: int, needed: int, other: int
 ) -> None:
-    options = DevOptions(3, port, None, 1, None, "spread", False, "info", etcd=etcd)
+    options = DevOptions(port=port, etcd=etcd)
     with pytest.raises(Failure, match=f"port {needed} for itself; .*, such as --etcd {other}$"):
         check_ports(layout(options, tmp_path), options)

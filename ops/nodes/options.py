@@ -1,0 +1,454 @@
+"""The options of a node. :class:`Options` declares each one once, with its type, default, parser and help.
+
+To add an option to ``quorate serve``, say ``--watches-max``:
+
+1. Add a field to :class:`Options`::
+
+       watches_max: Annotated[Whole | None, Option(parse=_positive, sets="EngineSettings.watches_max")] = None
+
+   Write its help below it, as a docstring. The flag, the key in the TOML file and ``--processes`` now work.
+   ``sets`` names the field from which the node reads the value. If there is none yet, add one with the
+   option's default to ``NodeConfig`` or ``EtcdSettings`` (``shards/runtime/process/config.py``), or to
+   ``EngineSettings`` (``shards/replica/interfaces/settings.py``).
+2. Add a row to the table in ``docs/configuration.md``.
+3. Add a field of the same name at the end of ``ReplicaConfig`` (``replica.py``), and run ``make generated``.
+4. Run ``pytest tests/unit/ops/test_node_options.py``. It names whatever is still missing.
+
+A parser sees one value. Checks that involve several options, and defaults that depend on other options,
+belong in ``config.py``. ``quorate dev`` passes on each field of ``DevOptions`` that is named like an option.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, get_args, get_type_hints
+
+import msgspec
+
+from quorate.ops.backups.plan import Plan, parse_plan
+from quorate.ops.cli.arguments import Flag, HostPort, Whole
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.logs import Level
+from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.values import parse_seconds
+from quorate.ops.nodes.database import DatabaseUrl, Schema
+from quorate.ops.nodes.hosts import Address, parse_address
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.types.etcd.wire import LARGE_WIDTH_MAX
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS
+from quorate.shards.replica.system.timing import Timing
+from quorate.shards.runtime.peers.bootstrap import NODES_MAX
+from quorate.shards.runtime.peers.membership import LABELS_MAX
+from quorate.shards.runtime.process.config import TlsVersion
+
+Leaders = Literal["spread", "together"]
+OrderingName = Literal["raft", "nopaxos"]
+Failover = Literal["checked", "lossless"]
+Duration = Annotated[str | float, Parameter(metavar="DURATION")]
+"""Text such as ``5s``. A file may also have a number of seconds."""
+Version = Annotated[str | float, Parameter(metavar="1.2|1.3")]
+Repeated = Annotated[str | list[str], Parameter(repeats=True)]
+EtcdAddresses = Annotated[Repeated, Parameter(metavar="HOST:PORT[/NAMESPACE]")]
+Parser = Callable[[Any, str], Any]
+"""Takes a value, and its flag without the dashes. Returns the value for the node, or raises Failure."""
+
+TAKEOVER_S: Final = 2.0
+TAKEOVER_MIN_S: Final = 1.0
+"""The active process writes at least twice in this time."""
+GROUPS_DEFAULT: Final = 16
+GROUPS_MAX: Final = SLOTS
+"""Each group needs a slot."""
+CACHE_MIB_DEFAULT: Final = 96
+CACHE_MIB_MAX: Final = 1 << 20
+DURATION_MIN_S: Final = 0.1
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+
+
+class Option(Parameter):
+    """Says how an option's value is parsed, and where it goes.
+
+    - ``metavar``: the placeholder in help, if the type has none. A TOML file's ``FILE`` is relative to it.
+    - ``parse``: checks and converts the value, whether a flag, a file or a ``ReplicaConfig`` gave it.
+    - ``sets``: the field that gets the result. Without it, ``config.py`` reads the option.
+    - ``default``: for an option without ``sets``; the others have the default of their field.
+    - ``only``: the kind of cluster that accepts the option, if not both do.
+    """
+
+    def __init__(
+        self, metavar: str | None = None, *, parse: Parser | None = None, sets: str = "",
+        default: object = None, only: Literal["raft", "database"] | None = None,
+    ) -> None:
+        super().__init__(metavar=metavar)
+        self.parse: Final = parse
+        self.sets: Final = sets
+        self.default: Final = default
+        self.only: Final = only
+
+
+class _Documented:
+    """Help reads the docstrings of a bundle's first base, too, and ``Struct`` has no source."""
+
+    __slots__ = ()
+
+
+@Parameter()
+class Options(
+    _Documented, msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="kebab", frozen=True
+):
+    """The options as the user gave them. None means "not given", so that a flag can override a file.
+
+    A field's type lists the forms that a file may have; a flag has the first one. Its docstring is the help.
+    """
+
+    name: str | None = None
+    """This node's name in the cluster. Default with --database: its address."""
+    data: Annotated[str | None, Option("DIR")] = None
+    """Directory for its data, created if it does not exist. No other node can use it. With --database it is
+    only a cache, and temporary by default."""
+    listen: HostPort | None = None
+    """Address for clients."""
+    peer: Annotated[HostPort | None, Option(parse=parse_address, only="raft")] = None
+    """Address for other nodes. Default: this node's address in --cluster."""
+    admin: Annotated[HostPort | None, Option(parse=parse_address, sets="NodeConfig.admin")] = None
+    """Address of an HTTP port with a dashboard (/), metrics (/metrics) and health checks (/livez, /readyz).
+    Default: none."""
+    health: Annotated[HostPort | None, Option(parse=parse_address, sets="NodeConfig.health")] = None
+    """Address of an HTTP port with the health checks only, for programs without a certificate, such as
+    Kubernetes. It is never encrypted. Default: none."""
+    grpc: Annotated[HostPort | None, Option(parse=parse_address, sets="NodeConfig.grpc")] = None
+    """Address for the gRPC API, which programs in other languages use without a proxy. Default: none."""
+    etcd: Annotated[EtcdAddresses | None, Option(parse=_etcd_addresses, sets="NodeConfig.etcd")] = None
+    """Address for the etcd API, whose clients see the key space of the namespace. May be repeated. Default:
+    none."""
+    etcd_advertise: Annotated[
+        EtcdAddresses | None, Option(parse=_etcd_addresses, sets="EtcdSettings.advertise")
+    ] = None
+    """Address that etcd clients find in the member list, for a node behind a port mapping. May be repeated,
+    once for each namespace. Default: the address of --etcd."""
+    etcd_max_txn_ops: Annotated[Whole | None, Option(parse=_txn_ops, sets="EtcdSettings.max_txn_ops")] = None
+    """Maximum number of checks in an etcd transaction, and of steps in each branch. Default: 128."""
+    etcd_progress_interval: Annotated[
+        Duration | None, Option(parse=_seconds, sets="EtcdSettings.progress_interval_s")
+    ] = None
+    """Time between progress notices to idle etcd watches that ask for them. Default: 10m."""
+    etcd_tls_min_version: Annotated[
+        Version | None, Option(parse=_tls_version, sets="EtcdSettings.tls_min_version")
+    ] = None
+    """The lowest TLS version for etcd clients. Default: 1.3."""
+    etcd_compact_after: Annotated[
+        Duration | None, Option(parse=_seconds, sets="EtcdSettings.compact_after_s")
+    ] = None
+    """Compact the revisions of etcd's key spaces that have been out of date for this long, as in 1h. Give it
+    to all nodes. Default: only clients compact."""
+    etcd_compact_revisions: Annotated[
+        Whole | None, Option(parse=_positive, sets="EtcdSettings.compact_revisions")
+    ] = None
+    """Instead: keep this many revisions before the latest, and compact the others."""
+    advertise: Annotated[HostPort | None, Option(parse=parse_address)] = None
+    """Address that clients connect to. Default: the address of --listen; if that is 0.0.0.0 or [::], the host
+    of --peer or this host's own address."""
+    database: DatabaseUrl | None = None
+    """Keep all data in this PostgreSQL database, as in postgresql://db/app, instead of on a cluster's disks.
+    PG* variables and password files work as with psql. Default: QUORATE_DATABASE, or none."""
+    database_schema: Annotated[Schema | None, Option(only="database")] = None
+    """The cluster's schema in the database, in lower case. The first start creates it. Default: quorate."""
+    database_failover: Annotated[Failover | None, Option(only="database")] = None
+    """checked (default): after a failover of the database, only the active process can go on, since it knows
+    whether writes are missing. lossless: replication is synchronous, so a standby can, too."""
+    takeover: Annotated[Duration | None, Option(parse=_takeover, default=TAKEOVER_S, only="database")] = None
+    """With --database: a standby takes over when the active process was silent for this time. Default: 2s."""
+    cluster: Annotated[str | dict[str, str] | None, Option("LIST", parse=_cluster, only="raft")] = None
+    """All initial members: n1=HOST:PEERPORT,n2=…; the same for every node. Default: this node alone."""
+    join: Annotated[
+        str | None, Option("HOST:PEERPORT,…", parse=_members, sets="NodeConfig.join", only="raft")
+    ] = None
+    """Join the cluster of these nodes instead of bootstrapping one. Only the first start needs it."""
+    spare: Annotated[Flag | None, Option(parse=_truth, sets="NodeConfig.spare", only="raft")] = None
+    """Join as a spare, which takes over when another node is lost."""
+    label: Annotated[Repeated | None, Option("NAME=VALUE", parse=_labels, sets="NodeConfig.labels")] = None
+    """Describes this node, as in zone=a. Each group's replicas are spread over the values. May be
+    repeated."""
+    machine: Annotated[Repeated | None, Option("MODULE", parse=_modules, sets="NodeConfig.machines")] = None
+    """Module with state machines of your own that clients may use, such as shop.auctions. The same for every
+    node. May be repeated."""
+    groups: Annotated[Whole | None, Option(parse=up_to(GROUPS_MAX), sets="NodeConfig.groups")] = None
+    """Number of data groups. Default: 16. The same for every initial member."""
+    replicas: Annotated[Whole | None, Option(only="raft")] = None
+    """Copies of each group. Default: 3, or fewer if there are fewer nodes. The same for every initial member.
+    If one or two initial members each have every group, groups grow to 3 copies as nodes join."""
+    leaders: Annotated[Leaders | None, Option(only="raft")] = None
+    """spread (default): each node leads a share of the groups. together: one node leads all groups, which
+    takes less CPU time in total. The same for every initial member."""
+    ordering: Annotated[
+        OrderingName | None, Option(parse=_ordering, sets="NodeConfig.ordering", only="raft")
+    ] = None
+    """The protocol of the data groups: raft (default, and recommended) or nopaxos. The same for every initial
+    member."""
+    tls_cert: Annotated[str | None, Option("FILE")] = None
+    """This node's certificate. Clients and other nodes then need TLS and a certificate. The file is read
+    again when it changes, like the next two."""
+    tls_key: Annotated[str | None, Option("FILE")] = None
+    """The key of --tls-cert."""
+    tls_ca: Annotated[str | None, Option("FILE")] = None
+    """Certificate of the CA that signs the certificates of nodes and clients."""
+    allow_plaintext: Annotated[Flag | None, Option(parse=_truth, sets="NodeConfig.allows_plaintext")] = None
+    """Allow addresses that other hosts can reach, although traffic is not encrypted. With --tls-cert: accept
+    connections without TLS as well, while a cluster changes over to TLS."""
+    allow_token_only: Annotated[Flag | None, Option(parse=_truth, sets="NodeConfig.accepts_tokens")] = None
+    """With --tls-cert: let in clients without a certificate if they show a valid token. Other nodes always
+    need a certificate."""
+    backup: Annotated[str | None, Option("PLAN", parse=_backup_plan)] = None
+    """Save a backup of the cluster regularly, as in "/var/backups/quorate every 24h keep 7". Give it to all
+    nodes: one of them saves each backup."""
+    audit: Annotated[str | None, Option("FILE", parse=_path, sets="NodeConfig.audit")] = None
+    """Append a JSON line to this file for each change by an administrator and each refusal: who asked, from
+    where, for what. Default: no audit log."""
+    clients_per_address: Annotated[
+        Whole | None, Option(parse=_positive, sets="NodeConfig.clients_per_address")
+    ] = None
+    """Client connections from one address at a time. Default: nine tenths of all that the node takes."""
+    clients_per_user: Annotated[
+        Whole | None, Option(parse=_positive, sets="NodeConfig.clients_per_user")
+    ] = None
+    """The same for the connections with a certificate of one user."""
+    cache_mib: Annotated[Whole | None, Option(parse=up_to(CACHE_MIB_MAX), default=CACHE_MIB_DEFAULT)] = None
+    """Memory for the node's caches in MiB, for all groups together. Default: 96."""
+    processes: Annotated[str | int | None, Option("N|auto")] = None
+    """Run this many nodes, to use more cores. Each listens one port higher than the one before, and the
+    cluster treats them as one host. auto: three for four cores. Default: 1."""
+    election_min: Annotated[
+        Duration | None, Option(parse=_election_ms, sets="EngineSettings.election_ms_min", only="raft")
+    ] = None
+    """Use at least this election timeout, whatever `quorate cluster timing` has set. For nodes that are too
+    far apart to elect a leader without it."""
+    slow_ms: Annotated[Whole | None, Option(parse=_milliseconds, sets="EngineSettings.slow_ms")] = None
+    """Log calls that take this many milliseconds, with where their time went. Default: 500; 0: none."""
+    tracing: Annotated[Flag | None, Option(parse=_truth, sets="NodeConfig.tracing")] = None
+    """Export OpenTelemetry spans of the calls that clients trace, by OTLP over HTTP. The variables OTEL_… in
+    the environment say where."""
+    log_level: Annotated[Level | None, Option(default="info")] = None
+    """Lowest level to log to standard error. Default: info."""
+
+    def parsed(self, name: str) -> Any:
+        """An option's value for the node, or its default. Raises Failure."""
+        option, value = DECLARED[name], getattr(self, name)
+        if value is None:
+            return option.default
+        return value if option.parse is None else option.parse(value, flag_of(name))
+
+    def values_for(self, target: type) -> dict[str, Any]:
+        """Keyword arguments for ``target``, from the given options that set its fields. Raises Failure."""
+        prefix = f"{target.__name__}."
+        return {
+            option.sets.removeprefix(prefix): self.parsed(name) for name, option in DECLARED.items()
+            if option.sets.startswith(prefix) and getattr(self, name) is not None
+        }
+
+
+def flag_of(name: str) -> str:
+    """The flag of a field, without the dashes. It is also the key in a file."""
+    return name.replace("_", "-")
+
+
+def merge(flags: Options, file: Options | None) -> Options:
+    """``flags``, completed from ``file``."""
+    if file is None:
+        return flags
+    given = {name: value for name, value in msgspec.structs.asdict(flags).items() if value is not None}
+    return msgspec.structs.replace(file, **given)
+
+
+def as_flags(options: Options) -> list[str]:
+    """The words of a command line with these options."""
+    words = []
+    for name, value in msgspec.structs.asdict(options).items():
+        for one in value if isinstance(value, list | tuple) else [value]:
+            if one is True:
+                words.append(f"--{flag_of(name)}")
+            elif one is not None and one is not False:
+                words += [f"--{flag_of(name)}", str(one)]
+    return words
+
+
+# --- Parsers ----------------------------------------------------------------------------------------------
+
+
+def up_to(most: int) -> Callable[[int, str], int]:
+    """The parser of a number from 1 to ``most``."""
+
+    def parse(value: int, flag: str) -> int:
+        if not 1 <= value <= most:
+            raise Failure(f"--{flag} {value}: expected a number from 1 to {most}")
+        return value
+
+    return parse
+
+
+def _positive(value: int, flag: str) -> int:
+    if value < 1:
+        raise Failure(f"--{flag} {value}: expected a number from 1 on; leave it out for the default")
+    return value
+
+
+def _milliseconds(value: int, flag: str) -> int:
+    if value < 0:
+        raise Failure(f"--{flag} {value}: expected a number of milliseconds, or 0 for none")
+    return value
+
+
+def _truth(value: object, flag: str) -> bool:
+    return bool(value)  # A program may give 1, which the compiled NodeConfig would refuse.
+
+
+def _path(text: str, flag: str) -> Path:
+    return Path(text).expanduser()
+
+
+def _backup_plan(text: str, flag: str) -> Plan:
+    return parse_plan(text)
+
+
+def _seconds(given: str | float, flag: str) -> float:
+    try:
+        seconds = parse_seconds(given) if isinstance(given, str) else given
+    except ValueError as error:
+        raise Failure(f"--{flag}: {error}") from None
+    if not DURATION_MIN_S <= seconds < math.inf:
+        raise Failure(f"--{flag} {given}: expected a duration of at least 100ms, such as 5s, 10m or 2h")
+    return float(seconds)
+
+
+def _takeover(given: str | float, flag: str) -> float:
+    seconds = _seconds(given, flag)
+    if seconds < TAKEOVER_MIN_S:
+        raise Failure(f"--{flag} {given}: expected at least {TAKEOVER_MIN_S:g}s")
+    return seconds
+
+
+def _election_ms(given: str | float, flag: str) -> int:
+    timing = Timing(round(_seconds(given, flag) * 1000))
+    if objection := timing.objection():
+        raise Failure(f"--{flag} {given}: {objection}")
+    return timing.election_ms
+
+
+def _ordering(name: str, flag: str) -> str:
+    if name not in get_args(OrderingName):  # Flags and files check choices, but ReplicaConfig does not.
+        raise Failure(f"--{flag} {name}: expected {' or '.join(get_args(OrderingName))}")
+    return name
+
+
+def _txn_ops(value: int, flag: str) -> int:
+    if value > LARGE_WIDTH_MAX:
+        raise Failure(f"--{flag} {value}: expected {LARGE_WIDTH_MAX} at most")
+    return _positive(value, flag)
+
+
+def _tls_version(given: str | float, flag: str) -> str:
+    version = str(given).upper().removeprefix("TLS")  # etcd writes TLS1.2.
+    if version not in get_args(TlsVersion):
+        raise Failure(f"--{flag} {given}: expected 1.2 or 1.3")
+    return version
+
+
+def check_node_name(name: str) -> str:
+    """Returns ``name`` if it is a valid node name. Raises Failure."""
+    if not _NAME.fullmatch(name):
+        raise Failure(f"{name!r} is not a valid node name: use up to 63 letters, digits, '_', '.' and '-'")
+    return name
+
+
+def _each(given: str | Sequence[str]) -> Sequence[str]:
+    return [given] if isinstance(given, str) else given
+
+
+def _members(given: str, flag: str) -> tuple[Address, ...]:
+    found = [parse_address(part.strip(), flag) for part in given.rstrip(", \n").split(",")]
+    for address in found:
+        if address.is_wildcard:
+            raise Failure(f"--{flag} {address}: name the host of a member")
+    return tuple(dict.fromkeys(found))
+
+
+def _modules(given: str | Sequence[str], flag: str) -> tuple[str, ...]:
+    for name in _each(given):
+        if not all(part.isidentifier() for part in name.split(".")):
+            raise Failure(f"--{flag} {name}: name a module as Python imports it, such as shop.auctions")
+    return tuple(dict.fromkeys(_each(given)))
+
+
+def _etcd_addresses(given: str | Sequence[str], flag: str) -> tuple[tuple[Address, str], ...]:
+    """Parses ``HOST:PORT/NAMESPACE``, where the namespace may be missing."""
+    found: dict[Address, str] = {}
+    for text in _each(given):
+        where, slash, namespace = text.partition("/")
+        if "://" in text or "," in where:  # The forms of etcd's own flags.
+            raise Failure(f"--{flag} {text}: give one HOST:PORT, without a scheme")
+        address = parse_address(where, flag)
+        if address in found:
+            raise Failure(f"--{flag} {address} is given twice")
+        try:
+            found[address] = check_namespace(namespace)
+        except (QuorateError, ValueError) as error:
+            raise Failure(f"--{flag} {text}: {error}") from None
+        if slash and not namespace:
+            raise Failure(f"--{flag} {text}: name a namespace behind the slash, or leave both out")
+    if len(set(found.values())) < len(found):
+        raise Failure(f"--{flag}: each namespace can be served at one address of a node")
+    return tuple(found.items())
+
+
+def _labels(given: str | Sequence[str], flag: str) -> tuple[tuple[str, str], ...]:
+    labels: dict[str, str] = {}
+    for text in _each(given):
+        name, equals, value = text.partition("=")
+        if not equals or not _NAME.fullmatch(name) or not _NAME.fullmatch(value):
+            raise Failure(f"--{flag} {text}: expected NAME=VALUE of letters, digits, '_', '.' and '-'")
+        if name in labels:
+            raise Failure(f"--{flag} {name} is given twice")
+        labels[name] = value
+    if len(labels) > LABELS_MAX:
+        raise Failure(f"a node has at most {LABELS_MAX} labels, not {len(labels)}")
+    return tuple(sorted(labels.items()))
+
+
+def _cluster(given: str | Mapping[str, str], flag: str) -> dict[str, Address]:
+    """Parses peer addresses by name from ``n1=HOST:PORT,n2=…`` or a TOML table."""
+    pairs: list[tuple[str, str]] = []
+    if isinstance(given, str):
+        for part in given.rstrip(", \n").split(","):
+            name, equals, address = part.strip().partition("=")
+            if not equals:
+                raise Failure(f"--cluster: {part.strip()!r} is not NAME=HOST:PEERPORT")
+            pairs.append((name, address))
+    else:
+        pairs.extend(given.items())
+    cluster: dict[str, Address] = {}
+    for name, text in pairs:
+        peer = parse_address(text, f"{flag} {name}")
+        if check_node_name(name) in cluster:
+            raise Failure(f"--cluster lists {name} twice")
+        if peer in cluster.values():
+            raise Failure(f"--cluster lists {peer} twice")
+        cluster[name] = peer
+    wildcards = [name for name, peer in cluster.items() if peer.is_wildcard]
+    if wildcards and len(wildcards) < len(cluster):  # If all are, the nodes share one host, which works.
+        name = wildcards[0]
+        raise Failure(
+            f"other nodes cannot connect to {name} at {cluster[name]}: list the address of its host in "
+            f"--cluster, and start {name} with --peer {cluster[name]} to listen at all addresses"
+        )
+    if not 1 <= len(cluster) <= NODES_MAX:
+        raise Failure(f"--cluster lists {len(cluster)} nodes; a cluster starts with 1 to {NODES_MAX}")
+    return cluster
+
+
+DECLARED: Final[Mapping[str, Option]] = {
+    name: next((mark for mark in get_args(hint) if isinstance(mark, Option)), Option())
+    for name, hint in get_type_hints(Options, include_extras=True).items()
+}
+"""The declaration of each option, by field. It comes last because the annotations name the parsers."""
