@@ -39,7 +39,7 @@ class Replica:
 
     Entering the block opens the store and starts to listen. It does not wait for other nodes; :meth:`ready`
     does. Raises ``StartError`` if the node cannot start. If the node fails later, because of its store or
-    because the others founded a cluster without it, the calls of its clients raise ``NodeFailed`` or
+    because the others bootstrapped a cluster without it, the calls of its clients raise ``NodeFailed`` or
     ``StartError``, and so does leaving the block. Leaving the block closes the clients and stops the node.
     """
 
@@ -52,7 +52,8 @@ class Replica:
         self._data: Final = checked.data
         self._has_begun = False
         self._sessions: Final[WeakSet[Sessions]] = WeakSet()
-        """Those of the clients, which a handle may outlive."""
+        """The sessions of the clients. They are tracked in place of the clients, which a handle may
+        outlive."""
 
     @property
     def name(self) -> str:
@@ -88,8 +89,8 @@ class Replica:
             raise failure from error
 
     def ready(self, *, timeout: float | None = None) -> None:
-        """Waits until clients are served and every group with a replica here has a leader, which needs a
-        majority of the founding nodes. Raises TimeoutError after ``timeout`` seconds."""
+        """Waits until clients are served and every group with a local replica has a leader, which needs a
+        majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
         self._check_running()
         if not reached(self._is_ready, timeout):
             raise TimeoutError(f"{self._name} was not ready after {timeout:g} s")

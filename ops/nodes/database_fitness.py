@@ -15,7 +15,7 @@ ROUND_TRIP_WEAK_MS: Final = 5.0
 COMMIT_WEAK_MS: Final = 20.0
 """A disk's sync, and then a replica's."""
 COMMIT_UNFIT: Final = 0.1
-"""Of the takeover time. A database that often takes so long will take all of that time under load."""
+"""Of the takeover time. A database that often takes this long will take all of that time under load."""
 LONGEST_WEAK: Final = 0.25
 LONGEST_UNFIT: Final = 0.5
 """Of the takeover time."""
@@ -54,7 +54,7 @@ class Commits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Database:
-    """What was measured."""
+    """The measurements and settings of a database."""
 
     settings: Mapping[str, str]
     """Has all of :data:`SETTINGS`."""
@@ -69,27 +69,28 @@ class Database:
     """Whether it has a publication of all tables."""
 
 
-def judge(it: Database, takeover_s: float) -> list[Finding]:
+def judge(database: Database, takeover_s: float) -> list[Finding]:
     """Whether the database is fit for processes with this ``--takeover``."""
-    return list(_findings(it, 1000 * takeover_s))
+    return list(_findings(database, 1000 * takeover_s))
 
 
-def _findings(it: Database, takeover_ms: float) -> Iterator[Finding]:
-    yield Finding("version", f"PostgreSQL {it.settings['server_version'].split()[0]}", "fit", "")
-    usual, slow = _percentiles(it.round_trips_ms)
+def _findings(database: Database, takeover_ms: float) -> Iterator[Finding]:
+    yield Finding("version", f"PostgreSQL {database.settings['server_version'].split()[0]}", "fit", "")
+    usual, slow = _percentiles(database.round_trips_ms)
     yield judged(
-        "round trip", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", usual, ROUND_TRIP_WEAK_MS, math.inf,
-        "every write and linearizable read waits for one: run the processes near the database",
+        "round trip", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", usual,
+        weak=ROUND_TRIP_WEAK_MS, unfit=math.inf,
+        reason="every write and linearizable read waits for one: run the processes near the database",
     )
-    if it.commits is None:
-        yield _not_measured(it)
-    elif it.commits.failure:
-        yield Finding("commit", "failed", "unfit", it.commits.failure)
+    if database.commits is None:
+        yield _not_measured(database)
+    elif database.commits.failure:
+        yield Finding("commit", "failed", "unfit", database.commits.failure)
     else:
-        yield from _commits(it.commits, takeover_ms)
-    yield from _durability(it.settings)
-    yield _vacuum(it.settings)
-    yield from _replication(it)
+        yield from _commits(database.commits, takeover_ms)
+    yield from _durability(database.settings)
+    yield _vacuum(database.settings)
+    yield from _replication(database)
 
 
 def _percentiles(times: Sequence[float]) -> tuple[float, float]:
@@ -98,14 +99,14 @@ def _percentiles(times: Sequence[float]) -> tuple[float, float]:
     return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
 
 
-def _not_measured(it: Database) -> Finding:
-    if it.publishes:
+def _not_measured(database: Database) -> Finding:
+    if database.publishes:
         reason = (
             "the database publishes all tables, so a scratch table would stop its subscribers: check another "
             "database of the same server"
         )
         return Finding("commit", "not measured", "weak", reason)
-    if it.has_schema:
+    if database.has_schema:
         reason = (
             "the role may not create a scratch schema, and the check touches no existing one: run it as a "
             "role that has CREATE on the database"
@@ -118,22 +119,22 @@ def _not_measured(it: Database) -> Finding:
 def _commits(commits: Commits, takeover_ms: float) -> Iterator[Finding]:
     usual, slow = _percentiles(commits.small_ms)
     yield judged(
-        "commit", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow, COMMIT_WEAK_MS,
-        COMMIT_UNFIT * takeover_ms,
-        "every write and linearizable read waits for one: give the database and its synchronous replicas "
-        "faster disks, or less other work",
+        "commit", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
+        weak=COMMIT_WEAK_MS, unfit=COMMIT_UNFIT * takeover_ms,
+        reason="every write and linearizable read waits for one: give the database and its synchronous "
+        "replicas faster disks, or less other work",
     )
     longest = max(*commits.small_ms, *commits.large_ms)
     yield judged(
-        "longest commit", f"{longest:.0f} ms", longest, LONGEST_WEAK * takeover_ms,
-        LONGEST_UNFIT * takeover_ms,
-        f"a standby takes over when a commit takes {takeover_ms:.0f} ms: find what stalls the database, or "
-        "raise --takeover",
+        "longest commit", f"{longest:.0f} ms", longest,
+        weak=LONGEST_WEAK * takeover_ms, unfit=LONGEST_UNFIT * takeover_ms,
+        reason=f"a standby takes over when a commit takes {takeover_ms:.0f} ms: find what stalls the "
+        "database, or raise --takeover",
     )
     rate = 1000 * len(commits.large_ms) / sum(commits.large_ms)
     yield judged(
-        "large records", f"{rate:.1f} MiB a second", -rate, -RATE_WEAK, -RATE_UNFIT,
-        "this limits large values and copies of the store: use a faster network, or faster disks",
+        "large records", f"{rate:.1f} MiB a second", -rate, weak=-RATE_WEAK, unfit=-RATE_UNFIT,
+        reason="this limits large values and copies of the store: use a faster network, or faster disks",
     )
 
 
@@ -165,11 +166,11 @@ def _vacuum(settings: Mapping[str, str]) -> Finding:
     return Finding("autovacuum", "off", "weak", reason)
 
 
-def _replication(it: Database) -> Iterator[Finding]:
+def _replication(database: Database) -> Iterator[Finding]:
     """An ordinary role does not see ``sync_state``, so this matches names as the server does."""
-    setting = it.settings["synchronous_standby_names"].strip()
+    setting = database.settings["synchronous_standby_names"].strip()
     needed, names = _standby_names(setting)
-    if it.receivers is None:
+    if database.receivers is None:
         yield Finding(
             "replication", f"cannot be seen; synchronous_standby_names is {setting or 'empty'}", "weak",
             "the role may not read pg_stat_replication and pg_replication_slots: run the check as one that "
@@ -177,11 +178,11 @@ def _replication(it: Database) -> Iterator[Finding]:
         )
         yield Finding(_LOSSLESS, "unknown" if needed else "not justified", "weak", _CHECKED)
         return
-    replicas = [one for one in it.receivers if not one.is_logical and one.name not in _ARCHIVERS]
-    listed = [one for one in it.receivers if "*" in names or one.name.lower() in names]
+    replicas = [one for one in database.receivers if not one.is_logical and one.name not in _ARCHIVERS]
+    listed = [one for one in database.receivers if "*" in names or one.name.lower() in names]
     found = _replicated(setting, needed, listed, replicas)
     yield found
-    if found.verdict == "fit" and it.settings["synchronous_commit"] != "remote_write":
+    if found.verdict == "fit" and database.settings["synchronous_commit"] != "remote_write":
         yield Finding(_LOSSLESS, f"justified if failovers promote only {_named(replicas, ' or ')}", "fit", "")
     else:
         yield Finding(_LOSSLESS, "not justified", "weak", _CHECKED)

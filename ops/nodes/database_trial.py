@@ -23,7 +23,7 @@ from quorate.shards.storage.database.postgres import PostgresJournal, is_publish
 PREFIX: Final = "quorate_check_"
 """Of the scratch schema's name."""
 _PATIENCE_S: Final = 5.0
-"""The time limit of a statement, unless the takeover time is longer."""
+"""The timeout of a statement, unless the takeover time is longer."""
 _ROUND_TRIPS_S: Final = 0.5
 _SMALL_S: Final = 2.0
 _LARGE_S: Final = 1.5

@@ -363,7 +363,7 @@ class Cluster:
             if node.dashboard:
                 _say(f"\nSee the cluster in a browser:\n  http://{node.dashboard}/")
         if options.leaders == "together" and len(self._nodes) > 1:
-            _say("\nOne node leads all groups, which is faster on one machine; --leaders spread shares them.")
+            _say("\nOne node leads all groups, which is faster on one host; --leaders spread shares them.")
 
     def _url(self, *addresses: str) -> str:
         where = ",".join(addresses)

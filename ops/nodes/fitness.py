@@ -1,4 +1,4 @@
-"""Measures whether a computer is fit for a node, and judges the figures.
+"""Measures a host, and judges whether it is fit for a node.
 
 Measuring takes a few seconds and writes a small file beside the data. The limits come from what a node does:
 see the constants.
@@ -30,7 +30,7 @@ PAUSE_WEAK_MS: Final = 50.0
 """A tick of the groups' timeouts."""
 PAUSE_UNFIT_MS: Final = 250.0
 """Half of the silence after which followers elect another leader."""
-PROCESSORS_WEAK: Final = 2.0
+CPUS_WEAK: Final = 2.0
 """One runs the node's engine; syncs and the database's compactions need another at the same time."""
 STEPS_WEAK: Final = 10.0
 """Million steps of Python a second. With fewer, a node serves less than half of the documented load."""
@@ -61,7 +61,7 @@ _PAUSES_S: Final = 1.5
 _NAP_S: Final = 0.001
 _STEPS_TIMED: Final = 200_000
 _LOST: Final = {
-    "tmpfs": "it is in memory, and a restart of the computer empties it: use a disk",
+    "tmpfs": "it is in memory, and a restart of the host empties it: use a disk",
     "overlay": "it ends with the container: mount a volume",
 }
 _REMOTE: Final = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
@@ -70,21 +70,21 @@ _OWN_CGROUPS: Final = Path("/proc/self/cgroup")
 
 
 class Finding(NamedTuple):
-    """One property of the computer."""
+    """One property of the host."""
 
     check: str
     found: str
     verdict: Verdict
     reason: str
-    """Why the computer is not fit, and what to do; empty if it is."""
+    """Why the host is not fit, and what to do; empty if it is."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Computer:
-    """What was measured."""
+    """The measurements of a host."""
 
     syncs_ms: Sequence[float]
-    """Times to append 4 KiB to a file and sync it. None if the disk has no room for the file."""
+    """Times to append 4 KiB to a file and sync it. Empty if the disk has no room for the file."""
     pause_ms: float
     """The longest time for which a waiting process did not run."""
     processors: float
@@ -106,7 +106,7 @@ class Computer:
 
 
 def measure(folder: Path) -> Computer:
-    """Measures the computer, and the disk of ``folder``. Blocks for a few seconds. Raises ``OSError``."""
+    """Measures the host, and the disk of ``folder``. Blocks for a few seconds. Raises ``OSError``."""
     clock, hardware = _clocks()
     disk = os.statvfs(folder)
     syncs, pause = sync_times(folder), _longest_pause()
@@ -123,54 +123,57 @@ def measure(folder: Path) -> Computer:
     )
 
 
-def judge(computer: Computer, groups: int) -> list[Finding]:
-    """Whether the computer is fit for a node of ``groups`` groups."""
-    return list(_findings(computer, groups))
+def judge(host: Computer, groups: int) -> list[Finding]:
+    """Whether the host is fit for a node of ``groups`` groups."""
+    return list(_findings(host, groups))
 
 
-def _findings(it: Computer, groups: int) -> Iterator[Finding]:
-    yield _synced(sorted(it.syncs_ms))
-    yield _kept(it.filesystem)
+def _findings(host: Computer, groups: int) -> Iterator[Finding]:
+    yield _synced(sorted(host.syncs_ms))
+    yield _kept(host.filesystem)
     wanted = (groups + 1) * LOG_BYTES
     yield judged(
-        "free space", _size(it.space), -it.space, -wanted, -SPACE_UNFIT,
-        f"{groups} groups may need {_size(wanted)} for their logs alone",
+        "free space", _size(host.space), -host.space, weak=-wanted, unfit=-SPACE_UNFIT,
+        reason=f"{groups} groups may need {_size(wanted)} for their logs alone",
     )
     yield judged(
-        "pauses", f"up to {it.pause_ms:.0f} ms", it.pause_ms, PAUSE_WEAK_MS, PAUSE_UNFIT_MS,
-        "followers replace a leader that is silent for 500 ms: something else takes the processors, perhaps "
+        "pauses", f"up to {host.pause_ms:.0f} ms", host.pause_ms, weak=PAUSE_WEAK_MS, unfit=PAUSE_UNFIT_MS,
+        reason="followers replace a leader that is silent for 500 ms: something else takes the CPUs, perhaps "
         "another virtual machine",
     )
     yield judged(
-        "processors", f"{it.processors:g}", -it.processors, -PROCESSORS_WEAK, -0.5,
-        "a node uses one, and a second one for syncs and compactions",
+        "processors", f"{host.processors:g}", -host.processors, weak=-CPUS_WEAK, unfit=-0.5,
+        reason="a node uses one, and a second one for syncs and compactions",
     )
     yield judged(
-        "speed", f"{it.steps:.0f} million steps a second", -it.steps, -STEPS_WEAK, -STEPS_WEAK / 10,
-        "a node serves less than half of the documented load",
+        "speed", f"{host.steps:.0f} million steps a second", -host.steps,
+        weak=-STEPS_WEAK, unfit=-STEPS_WEAK / 10,
+        reason="a node serves less than half of the documented load",
     )
-    yield _built(it.python_build)
+    yield _built(host.python_build)
     yield judged(
-        "memory", "unknown" if it.memory == math.inf else _size(it.memory), -it.memory, -MEMORY_WEAK,
-        -MEMORY_UNFIT, "a node with much data needs 300 MB, and the system some to cache its tables",
-    )
-    yield judged(
-        "clock rate", f"off by {100 * it.drift:.3f} %", it.drift, DRIFT_UNFIT, DRIFT_UNFIT,
-        "leases need clocks that agree to 2 %: correct the time service",
+        "memory", "unknown" if host.memory == math.inf else _size(host.memory), -host.memory,
+        weak=-MEMORY_WEAK, unfit=-MEMORY_UNFIT,
+        reason="a node with much data needs 300 MB, and the system some to cache its tables",
     )
     yield judged(
-        "clock", f"{it.clock_us:.2f} µs to read", it.clock_us, CLOCK_WEAK_US, math.inf,
-        "choose a faster clock source, such as tsc or kvm-clock",
+        "clock rate", f"off by {100 * host.drift:.3f} %", host.drift, weak=DRIFT_UNFIT, unfit=DRIFT_UNFIT,
+        reason="leases need clocks that agree to 2 %: correct the time service",
     )
-    clients = max(it.files - FILES_RESERVED, it.files / 4)
     yield judged(
-        "open files", "no limit" if it.files == math.inf else f"{it.files:.0f}", -clients, -CLIENTS_WEAK, 0,
-        f"they allow {clients:.0f} clients: raise the hard limit, such as LimitNOFILE of systemd",
+        "clock", f"{host.clock_us:.2f} µs to read", host.clock_us, weak=CLOCK_WEAK_US, unfit=math.inf,
+        reason="choose a faster clock source, such as tsc or kvm-clock",
+    )
+    clients = max(host.files - FILES_RESERVED, host.files / 4)
+    yield judged(
+        "open files", "no limit" if host.files == math.inf else f"{host.files:.0f}", -clients,
+        weak=-CLIENTS_WEAK, unfit=0,
+        reason=f"they allow {clients:.0f} clients: raise the hard limit, such as LimitNOFILE of systemd",
     )
 
 
-def judged(check: str, found: str, value: float, weak: float, unfit: float, reason: str) -> Finding:
-    """Judges a value of which less is better."""
+def judged(check: str, found: str, value: float, *, weak: float, unfit: float, reason: str) -> Finding:
+    """Judges a value of which less is better. Callers negate the value and its limits if more is better."""
     verdict: Verdict = "unfit" if value > unfit else "weak" if value > weak else "fit"
     return Finding(check, found, verdict, "" if verdict == "fit" else reason)
 
@@ -180,8 +183,9 @@ def _synced(ordered: Sequence[float]) -> Finding:
         return Finding("disk sync", "not measured", "unfit", "the disk has no space left: free some")
     usual, slow = ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
     return judged(
-        "disk sync", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow, SYNC_WEAK_MS, SYNC_UNFIT_MS,
-        "every write waits for it: use a local SSD that nothing else writes to",
+        "disk sync", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
+        weak=SYNC_WEAK_MS, unfit=SYNC_UNFIT_MS,
+        reason="every write waits for it: use a local SSD that nothing else writes to",
     )
 
 

@@ -243,7 +243,8 @@ class _Host:
             process_name(first.name, number): _STARTING for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
         }
-        """What each node lacks to serve. New ones join in the background, and count from then on."""
+        """The unmet condition of each node; empty if it serves. New nodes join in the background, and count
+        from then on."""
         self.scope = trio.CancelScope()
         self.code = DONE
 
@@ -277,6 +278,7 @@ class _Host:
     async def _run_further(self, number: int) -> None:
         directory = directory_of(self._first.data, number)
         while True:
+            # A new node joins through the first one, which also creates DIR, so it waits for that node.
             if not is_member(directory):
                 await self._is_member.wait()
                 if (self._first.data / "removed").exists():
@@ -302,7 +304,7 @@ class _Host:
                     except OSError as error:
                         log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
                         return
-                if number > self._count:
+                if number > self._count:  # It has left the cluster, and no new node takes its place.
                     return
             await self._supervise(number)
 
@@ -353,7 +355,7 @@ class _Host:
         return {**found, "stopping": "the host is about to stop" if is_stopping else ""}
 
     def warnings(self) -> dict[str, str]:
-        """What needs attention although the host serves."""
+        """Conditions that need attention although the host serves."""
         further = [process_name(self._first.name, number) for number in self._numbers[1:]]
         return {"directories": foreign_stores(self._first.data, further)}
 
@@ -365,7 +367,8 @@ class _Host:
 
 
 def _lacks(own: NodeConfig, running: RunningNode) -> str:
-    """What a node lacks to serve. The first one also misses each voter of its host that cannot start."""
+    """The condition that keeps a node from serving. The first node also reports each voter of its host that
+    cannot start."""
     return running.waits_for() or missing_directory(
         own.name, own.data, own.siblings, running.cluster.voters_away
     )

@@ -29,10 +29,10 @@ CERTIFICATES_ONLY: Final = "ca-certificates-only.pem"
 """The certificates in the CA's file without its lists of revoked ones. Programs that use etcd's client for Go
 refuse a file with such a list. No certificate that is created here gets this file's name."""
 LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
-"""Every node's certificate names them, for commands on its own computer."""
+"""Every node's certificate names them, for commands on its own host."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,62}")
 _BACKDATED: Final = timedelta(hours=1)
-"""The clocks of other computers may be behind."""
+"""The clocks of other hosts may be behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ def revoke(directory: Path, name: str) -> int:
     try:
         revoked = x509.load_pem_x509_certificate(path.read_bytes())
         content = ca_path.read_bytes()
-        known = read_revoked(content)
+        listed = read_revoked(content)
     except OSError as error:
         raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
     except ValueError as error:
@@ -93,7 +93,7 @@ def revoke(directory: Path, name: str) -> int:
     except (InvalidSignature, TypeError, ValueError):
         raise Failure(f"{path} was not signed by the CA in {directory}") from None
     issuer, now = authority.subject.public_bytes(), datetime.now(UTC).replace(microsecond=0)
-    numbers = {number for owner, number in known if owner == issuer} | {revoked.serial_number}
+    numbers = {number for owner, number in listed if owner == issuer} | {revoked.serial_number}
     builder = (
         x509.CertificateRevocationListBuilder()
         .issuer_name(authority.subject)
@@ -124,8 +124,8 @@ def _issue(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, for
     now, last = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
     if last <= now:
         raise Failure(
-            f"the CA in {directory} has expired on {last:%Y-%m-%d}, so nobody would accept the certificate; "
-            "create another one: quorate cert ca --dir NEW"
+            f"the CA in {directory} has expired on {last:%Y-%m-%d}, so no node or client would accept the "
+            "certificate; create another one: quorate cert ca --dir NEW"
         )
     end = min(now + timedelta(days=days), last)
     if end < now + timedelta(days=days - 1):

@@ -16,13 +16,13 @@ import trio
 from quorate.shards.logs import log
 
 STATUS_S: Final = 5.0
-"""Time between two looks at the node's state while it serves."""
+"""Time between two checks of the node's state while it serves."""
 STARTING_S: Final = 1.0
 """The same while it starts."""
 _PINGS_PER_TIMEOUT: Final = 3
 """Pings in the time after which the service manager restarts a silent node."""
 _SEND_S: Final = 2.0
-"""Time limit for a message. Only a service manager that hangs itself does not take it at once."""
+"""Timeout of a message. Only a service manager that hangs itself does not take it at once."""
 
 
 class ServiceManager:
@@ -92,12 +92,12 @@ def _socket_address(text: str) -> str | None:
 
 async def _send(address: str, message: bytes) -> None:
     """Opens the socket anew for each message, so that a restarted service manager is reached, too."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
-        out.setblocking(False)
-        out.connect(address)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.setblocking(False)
+        sender.connect(address)
         while True:
             try:
-                out.send(message)
+                sender.send(message)
                 return
             except BlockingIOError:
-                await trio.lowlevel.wait_writable(out)
+                await trio.lowlevel.wait_writable(sender)

@@ -23,7 +23,7 @@ _LOOPBACK: Final = "lo"
 
 
 def own_address(*, ipv6: bool) -> str | None:
-    """This computer's IPv4 address, or with ``ipv6`` its IPv6 address if it has one; a loopback address
+    """This host's IPv4 address, or with ``ipv6`` its IPv6 address if it has one; a loopback address
     without a network. None on systems other than Linux."""
     try:
         return (_own_ipv6() if ipv6 else None) or _own_ipv4()

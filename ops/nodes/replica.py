@@ -36,8 +36,8 @@ class ReplicaConfig:
     listen: str
     """Address for clients in other processes."""
     cluster: str | Mapping[str, str] | None = None
-    """Peer addresses of all founding nodes, by node name, or the text ``n1=HOST:PEERPORT,n2=…``. None if this
-    node is alone."""
+    """Peer addresses of all initial members, by node name, or the text ``n1=HOST:PEERPORT,n2=…``. None if
+    this node is alone."""
     join: str | None = None
     """Instead of ``cluster``: peer addresses of nodes whose cluster this one joins, ``HOST:PEERPORT,…``. Only
     the first start needs it."""
@@ -54,21 +54,21 @@ class ReplicaConfig:
     health: str | None = None
     """Address of an HTTP port with health checks only, which is never encrypted. Default: none."""
     etcd: str | Sequence[str] = ()
-    """Addresses for clients of etcd, ``HOST:PORT`` or ``HOST:PORT/NAMESPACE``. Default: none."""
+    """Addresses for the etcd API, ``HOST:PORT`` or ``HOST:PORT/NAMESPACE``. Default: none."""
     advertise: str | None = None
     """Address that clients connect to. Default: ``listen``."""
     groups: int | None = None
-    """Number of data groups, 16 by default. The same for every founding node."""
+    """Number of data groups, 16 by default. The same for every initial member."""
     replicas: int | None = None
-    """Copies of each group: 3 by default, or fewer if there are fewer nodes. The same for every founding
-    node."""
+    """Copies of each group: 3 by default, or fewer if there are fewer nodes. The same for every initial
+    member."""
     leaders: Leaders | None = None
     """``"spread"`` (default): each node leads a share of the groups; ``"together"``: one node leads them all.
-    The same for every founding node."""
+    The same for every initial member."""
     tls: Tls | None = None
     """The node's certificate and key, and the CA of the cluster. Then clients and other nodes need TLS."""
     allow_plaintext: bool = False
-    """Without ``tls``: allow addresses that other computers can reach, although traffic is not encrypted.
+    """Without ``tls``: allow addresses that other hosts can reach, although traffic is not encrypted.
     With it: accept connections without TLS as well, while a cluster changes over."""
     allow_token_only: bool = False
     """With ``tls``: let in clients without a certificate if they show a valid token. Other nodes always need
@@ -89,18 +89,18 @@ class ReplicaConfig:
     """Configures structlog for the whole process to log to standard error from this level on. None leaves
     structlog as it is; unless the program has configured it, only warnings and errors are logged."""
     etcd_advertise: str | Sequence[str] = ()
-    """Addresses that clients of etcd find in the member list, in the form of ``etcd``. Default: ``etcd``."""
+    """Addresses that etcd clients find in the member list, in the form of ``etcd``. Default: ``etcd``."""
     etcd_max_txn_ops: int | None = None
-    """The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128."""
+    """Maximum number of checks in an etcd transaction, and of steps in each branch. Default: 128."""
     etcd_progress_interval: float | None = None
-    """Seconds between progress notices to idle watches of etcd's clients that ask for them. Default: 600."""
+    """Seconds between progress notices to idle etcd watches that ask for them. Default: 600."""
     etcd_tls_min_version: TlsVersion | None = None
-    """The lowest version of TLS for clients of etcd: ``"1.2"``, or ``"1.3"`` (default)."""
+    """The lowest TLS version for etcd clients: ``"1.2"``, or ``"1.3"`` (default)."""
     etcd_compact_after: float | None = None
-    """Compact the revisions of etcd's key spaces that have been out of date for so many seconds. Default:
+    """Compact the revisions of etcd's key spaces that have been out of date for this many seconds. Default:
     never. The same for every node."""
     etcd_compact_revisions: int | None = None
-    """Instead: keep so many revisions before the latest, and compact the others."""
+    """Instead: keep this many revisions before the latest, and compact the others."""
     cache_mib: int | None = None
     """Memory for the node's caches in MiB, for all groups together. Default: 96."""
     grpc: str | None = None
@@ -127,7 +127,7 @@ class Replica:
 
     Entering the block opens the store and starts to listen. It does not wait for other nodes; :meth:`ready`
     does. Raises ``StartError`` if the node cannot start. If the node fails later, because of its store or
-    because the others founded a cluster without it, the block is cancelled and raises ``NodeFailed`` or
+    because the others bootstrapped a cluster without it, the block is cancelled and raises ``NodeFailed`` or
     ``StartError``. Leaving the block stops the node.
 
     Under trio the node runs on the caller's event loop: opening the store blocks the loop, and a program that
@@ -173,8 +173,8 @@ class Replica:
             """Python asks for it before it calls ``__enter__``."""
 
     async def ready(self) -> None:
-        """Waits until clients are served and every group with a replica here has a leader, which needs a
-        majority of the founding nodes."""
+        """Waits until clients are served and every group with a local replica has a leader, which needs a
+        majority of the initial members."""
         await self._running().wait_ready()
 
     def client(

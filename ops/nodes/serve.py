@@ -49,7 +49,7 @@ def node_config(settings: Settings) -> NodeConfig:
 
 
 def _lost_ppm() -> int:
-    """How many of a million messages between replicas the node drops, for a measurement. Raises Failure."""
+    """The messages between replicas that the node drops for a benchmark, per million. Raises Failure."""
     text = os.environ.get("QUORATE_LOSE_PERCENT") or "0"
     if not (text.isascii() and text.isdigit() and int(text) <= LOST_PERCENT_MAX):
         raise Failure(f"QUORATE_LOSE_PERCENT={text}: expected a whole number from 0 to {LOST_PERCENT_MAX}")

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 
 import trio
 
+from quorate.primitives.backoff import Pauses
 from quorate.shards.logs import log
 
 PAUSE_S: Final = 2.0
@@ -31,9 +32,9 @@ GRACE_S: Final = 5.0
 BEAT_S: Final = 0.5
 """Time between two lines ``waits:``."""
 SILENT_BEATS: Final = 4
-"""A child that misses so many does not serve."""
+"""A child that misses this many beats does not serve."""
 HANGING_BEATS: Final = 120
-"""One that misses so many is ended."""
+"""A child that misses this many beats is killed."""
 SILENT: Final = "its event loop, which stands still"
 
 
@@ -86,10 +87,10 @@ async def supervise(
 
     When cancelled, it stops the process and waits for its end.
     """
-    pause = pause_s
+    backoff = Pauses(min(2 * pause_s, PAUSE_MAX_S), PAUSE_MAX_S)
     while True:
         # Its own process group, so that Ctrl-C at the terminal does not reach it. Not its own session: the
-        # kernel may divide processor time by session first.
+        # kernel may divide CPU time by session first.
         process = await trio.lowlevel.open_process(
             service.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
         )
@@ -102,7 +103,9 @@ async def supervise(
             if await stop(process, grace_s=service.grace_s):
                 log.warning("a process did not stop in time, and was killed", node=service.name)
             await _close(process)
-        pause = pause_s if was_ready else min(2 * pause, PAUSE_MAX_S)
+        if was_ready:
+            backoff.reset()
+        pause = pause_s if was_ready else backoff.next_s()
         again = restart and not (service.finished is not None and service.finished.exists())
         await events.send(Ended(service.name, process.pid, code, was_ready, pause if again else None))
         if not again:
@@ -120,7 +123,7 @@ class _Output:
         self._service: Final = service
         self._events: Final = events
         self._missed = 0
-        """Beats since the last line. Unlike seconds, they do not pass while the whole computer is paused."""
+        """Beats since the last line. Unlike seconds, they do not pass while the whole host is paused."""
 
     async def read(self) -> bool:
         """Reads to the end. Returns whether there was a ``ready:`` line."""
@@ -163,11 +166,11 @@ async def stop(process: trio.Process, *, grace_s: float = GRACE_S) -> bool:
         process.terminate()
         with trio.move_on_after(grace_s):
             await process.wait()
-        is_deaf = process.poll() is None
-        if is_deaf:
+        is_stuck = process.poll() is None
+        if is_stuck:
             process.kill()
         await process.wait()
-    return is_deaf
+    return is_stuck
 
 
 async def _close(process: trio.Process) -> None:

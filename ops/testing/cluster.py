@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 HOST: Final = "127.0.0.1"
 NODES_MAX: Final = 9
 START_S: Final = 60.0
-"""For a node to serve, on a computer that has much else to do."""
+"""Timeout for a node to serve, on a busy host."""
 STOP_S: Final = 10.0
-"""For a node to stop by itself."""
+"""Timeout for a node to stop before it is killed."""
 
 
 class Completion:
@@ -114,7 +114,7 @@ class Node:
         return self.start()
 
     def kill(self) -> None:
-        """Kills the node, as a crash of its computer would. What it has acknowledged is on its disk."""
+        """Kills the node, as a crash of its host would. Acknowledged writes are on its disk."""
         kill(self)
 
     def freeze(self) -> None:
@@ -135,7 +135,7 @@ class Node:
 
     def reconnect(self) -> None:
         """Ends :meth:`cut_off`."""
-        self._tell("mend")
+        self._tell("reconnect")
         self._is_cut_off = False
 
     def _tell(self, word: str) -> None:

@@ -46,13 +46,13 @@ class Counted:
     @contextmanager
     def counting(self) -> Iterator[None]:
         """Makes the functions count in this block. Outside of it, tests may call them as they are."""
-        former = {function: function.__code__ for function in self._codes}
+        original = {function: function.__code__ for function in self._codes}
         try:
             for function, code in self._codes.items():
                 function.__code__ = code
             yield
         finally:
-            for function, code in former.items():
+            for function, code in original.items():
                 function.__code__ = code
 
 

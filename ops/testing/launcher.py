@@ -1,6 +1,6 @@
 """The process that starts the nodes of test clusters: it has imported everything, and forks for each node.
 
-This spares each node the second of processor time that ``quorate serve`` takes for its imports, so that each
+This spares each node the second of CPU time that ``quorate serve`` takes for its imports, so that each
 test can have a cluster of its own.
 
 It serves one test program, over the socket that is its standard input. A request is a line with a number and

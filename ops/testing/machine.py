@@ -116,7 +116,9 @@ class Caller:
         kind = self._machine.kind
         args: list[Any] = [machine_name(kind), kind.VERSION, command]
         body = encode_value(list(arguments))
-        answer = self._send(command, self._machine._primitive, MachineMachine.TYPE, Op.CALL, args, body)
+        answer = self._send(
+            command, self._machine._primitive, type=MachineMachine.TYPE, op=Op.CALL, args=args, body=body
+        )
         return read_value(answer.result)
 
     def end(self) -> None:
@@ -126,12 +128,13 @@ class Caller:
         self._machine.advance(0)
 
     def _send(
-        self, what: str, primitive: PrimitiveId, type: int, op: int, args: list[Any], body: bytes
+        self, what: str, primitive: PrimitiveId, *, type: int, op: int, args: list[Any], body: bytes
     ) -> Answer:
         self._sequence += 1
         command = Command(
-            self.id, self.session, _SLOT, _EPOCH, self._sequence, self._sequence - 1, primitive, 0, type, op,
-            (), args, body,
+            session_id=self.id, number=self.session, slot=_SLOT, epoch=_EPOCH, sequence=self._sequence,
+            acknowledged=self._sequence - 1, primitive=primitive, partition=0, type=type, op=op,
+            exceptions=(), args=args, body=body,
         )
         return self._machine._apply(what, encode_command(command))
 
@@ -151,7 +154,9 @@ class TestedMachine:
         self._replicas: Final = (_Replica(restarts=False), _Replica(restarts=True))
         self._caller: Final = Caller(self)
         args, body = create_arguments("", "tested", MachineMachine.TYPE, 0, machine_name(kind).encode())
-        created = self._caller._send("creation", CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body)
+        created = self._caller._send(
+            "creation", CATALOG_ID, type=Type.CATALOG, op=CatalogOp.CREATE, args=args, body=body
+        )
         self._primitive: PrimitiveId = PrimitiveId(_SLOT, decode_found(created.result).revision)
         for replica in self._replicas:
             replica.applier.watched.add(TARGET.pack(_SLOT, *self._primitive, 0))
@@ -176,8 +181,8 @@ class TestedMachine:
         args: list[Any] = [machine_name(self.kind), self.kind.VERSION, query]
         body = encode_value(list(arguments))
         record = Query(
-            _SLOT, _EPOCH, self._primitive, 0, MachineMachine.TYPE, QueryOp.ASK, Read.LINEARIZABLE, 0, args,
-            body,
+            slot=_SLOT, epoch=_EPOCH, primitive=self._primitive, partition=0, type=MachineMachine.TYPE,
+            op=QueryOp.ASK, read=Read.LINEARIZABLE, bound=0, args=args, body=body,
         )
         with self._counted.counting(), _showing_causes():
             answers = [replica.applier.query(record, self._now_ms) for replica in self._replicas]

@@ -1,7 +1,7 @@
 """Runs one node of a test cluster in this process. The test controls it over a socket.
 
-The node writes the line ``ready``, or ``failed`` and the reason. It reads ``cut`` and ``mend``, and answers
-each with the same word. It stops when the socket ends.
+The node writes the line ``ready``, or ``failed`` and the reason. It reads ``cut`` and ``reconnect``, and
+answers each with the same word. It stops when the socket ends.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from quorate.shards.runtime.process.config import SALT_VARIABLE, NodeConfig, Nod
 
 
 class SeverablePlatform:
-    """This computer, with a network that the node can be cut off from."""
+    """This host, with a network that the node can be cut off from."""
 
     def __init__(self) -> None:
         system = SystemPlatform()
@@ -48,7 +48,7 @@ def run(order: Start, channel: socket.socket) -> int:
     output = os.open(order.log, os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o600)
     for descriptor, target in ((0, os.open(os.devnull, os.O_RDONLY)), (1, output), (2, output)):
         os.dup2(target, descriptor)
-    # The node's former process may still be stopping. It holds this lock to its very end.
+    # The node's previous process may still be stopping. It holds this lock to its very end.
     lock = os.open(f"{order.options['data']}.lock", os.O_CREAT | os.O_RDWR, 0o600)
     fcntl.flock(lock, fcntl.LOCK_EX)
     os.environ[SALT_VARIABLE] = order.salt
@@ -87,7 +87,7 @@ async def _obey(
         if word == b"cut\n":
             network.cut()
         else:
-            network.mend()
+            network.reconnect()
         async with sending:
             await stream.send_all(word)
     scope.cancel()

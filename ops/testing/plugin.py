@@ -47,7 +47,8 @@ def quorate_namespace(request: pytest.FixtureRequest) -> str:
     name = re.sub(r"[^\w.-]+", "-", test.name, flags=re.ASCII)[:_NAME_LENGTH]
     if not os.environ.get(SALT_VARIABLE, "").strip():
         return f"{name}-{secrets.token_hex(4)}"
-    # The namespace decides where names lie, too. A test that runs a second time still needs a new one.
+    # The namespace affects which slots the names get, too. A test that runs a second time still needs a new
+    # one.
     so_far = request.config.stash.setdefault(_RUNS, {})
     runs = so_far[test.nodeid] = so_far.get(test.nodeid, 0) + 1
     return f"{name}-{hashlib.sha256(f'{runs} {test.nodeid}'.encode()).hexdigest()[:8]}"

@@ -120,7 +120,7 @@ class NodeProcess:
         """Whether a thread reads the channel. The others wait for what it finds."""
         self._received = b""
         self._answers = 0
-        """Answers to "cut" and "mend" so far."""
+        """Answers to "cut" and "reconnect" so far."""
         self._reason = ""
         """Why the node could not start or had to stop, if it said so."""
         self._is_ready = False
@@ -149,7 +149,7 @@ class NodeProcess:
         return self._launcher.ask(Wait(self.pid))
 
     def tell(self, word: str) -> None:
-        """Tells the node ``cut`` or ``mend``, and waits until it has done that. One thread at a time."""
+        """Tells the node ``cut`` or ``reconnect``, and waits until it has done that. One thread at a time."""
         answers = self._answers
         if not self.has_ended():
             self._channel.sendall(f"{word}\n".encode())
@@ -182,7 +182,7 @@ class NodeProcess:
             return True
 
     def _read(self, seconds: float | None) -> bytes | None:
-        """What the node has written; empty at its end, None if there is nothing within ``seconds``."""
+        """The node's next bytes; empty at its end, None if there is nothing within ``seconds``."""
         poll = select.poll()
         poll.register(self._channel, select.POLLIN)
         if not poll.poll(None if seconds is None else seconds * 1000):

@@ -1,4 +1,4 @@
-"""What a test program asks of the process that starts nodes. Importing this loads nothing of a node."""
+"""Requests from a test program to the process that starts nodes. Importing this loads nothing of a node."""
 
 from __future__ import annotations
 

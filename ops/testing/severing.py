@@ -18,44 +18,44 @@ class SeverableNetwork:
     """The operating system's network, until :meth:`cut`.
 
     Then no byte arrives or leaves. Connections stay open and silent, as if every packet were lost, and
-    dialling gets no answer. After :meth:`mend` the bytes that were sent meanwhile arrive, as TCP would have
-    sent them again.
+    dialling gets no answer. After :meth:`reconnect` the bytes that were sent meanwhile arrive, as TCP would
+    have sent them again.
     """
 
     def __init__(self) -> None:
-        self._mended: trio.Event | None = None
+        self._reconnected: trio.Event | None = None
         """Set at the end of the cut. None while there is none."""
         self._pollers: Final[list[_PausablePoller]] = []
 
     def cut(self) -> None:
         """Cuts the node off."""
-        if self._mended is None:
-            self._mended = trio.Event()
+        if self._reconnected is None:
+            self._reconnected = trio.Event()
             for poller in self._pollers:
                 poller.pause()
 
-    def mend(self) -> None:
+    def reconnect(self) -> None:
         """Ends the cut."""
-        if self._mended is not None:
-            self._mended.set()
-            self._mended = None
+        if self._reconnected is not None:
+            self._reconnected.set()
+            self._reconnected = None
             for poller in self._pollers:
                 poller.resume()
 
     async def connected(self) -> None:
         """Waits until the node is not cut off."""
-        while self._mended is not None:
-            await self._mended.wait()
+        while self._reconnected is not None:
+            await self._reconnected.wait()
 
     # --- See quorate.router.links.network.Network -----------------------------------------------------------
 
     def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
-        if self._mended is not None:
+        if self._reconnected is not None:
             raise BlockingIOError
         return os.writev(descriptor, parts)
 
     def read(self, descriptor: int, size: int, /) -> bytes:
-        if self._mended is not None:
+        if self._reconnected is not None:
             raise BlockingIOError
         return os.read(descriptor, size)
 
@@ -73,7 +73,7 @@ class SeverableNetwork:
         return poller
 
     async def dial(self, host: str, port: int) -> NetworkStream:
-        if self._mended is not None:
+        if self._reconnected is not None:
             await trio.sleep(CONNECT_S)
             raise TimeoutError(errno.ETIMEDOUT, NO_ANSWER)
         return await SYSTEM.dial(host, port)

@@ -21,7 +21,7 @@ TlsVersion = Literal["1.2", "1.3"]
 BackupStream = Callable[[Any, Callable[[bytes], Awaitable[None]]], Awaitable[bytes]]
 """Reads a backup through a client, and hands it to a function in parts. Returns the hash that ends it."""
 SALT_VARIABLE: Final = "QUORATE_SALT"
-"""The environment variable with the salt of a new cluster, so that tests can repeat where names lie."""
+"""The environment variable with the salt of a new cluster, so that tests get the same slots each time."""
 
 
 class StartError(QuorateError):
@@ -57,18 +57,18 @@ def reason_to_stop(error: BaseException) -> StartError | NodeFailed | None:
 
 @dataclass(frozen=True, slots=True)
 class EtcdSettings:
-    """How a node serves clients of etcd, at all its addresses for them."""
+    """Settings of the etcd API, for all its addresses on a node."""
 
     max_txn_ops: int = 128
-    """The most checks of a transaction, and the most steps in each of its branches."""
+    """Maximum number of checks in a transaction, and of steps in each of its branches."""
     progress_interval_s: float = 600.0
     """How often an idle watch that asks for progress notices gets one."""
     tls_min_version: TlsVersion = "1.3"
     """The lowest version of TLS that these ports accept."""
     compact_after_s: float | None = None
-    """Revisions are compacted when they have been out of date for so long. None: not by age."""
+    """Revisions are compacted when they have been out of date for this long. None: not by age."""
     compact_revisions: int | None = None
-    """Revisions are compacted when so many have followed. None: not by number."""
+    """Revisions are compacted when this many have followed. None: not by number."""
     advertise: tuple[tuple[Address, str], ...] = ()
     """Addresses that the member list has instead of the listening ones, each with its namespace."""
     stream_backup: BackupStream | None = field(default=None, compare=False)
@@ -77,7 +77,8 @@ class EtcdSettings:
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """A node's configuration. The caller has checked it."""
+    """A node's configuration. The caller has checked it; ``ops/nodes/options.py`` declares the options that
+    set these fields."""
 
     name: str
     data: Path
@@ -89,14 +90,14 @@ class NodeConfig:
     advertise: Address
     """Address that clients are given for this node."""
     cluster: Mapping[str, Address]
-    """Names and peer addresses of all founding nodes, this one included. Only this one if it joins a cluster,
-    or if the cluster is known from an earlier start."""
+    """Names and peer addresses of all initial members, this one included. Only this one if it joins a
+    cluster, or if the cluster is known from an earlier start."""
     join: tuple[Address, ...] = ()
-    """Peer addresses of nodes that can admit this one to their cluster. Empty for a founding node."""
+    """Peer addresses of nodes that can admit this one to their cluster. Empty for an initial member."""
     admin: Address | None = None
-    """Address of the HTTP port for operators. None: there is no such port."""
+    """Address of the admin endpoint. None: the node has none."""
     etcd: tuple[tuple[Address, str], ...] = ()
-    """Addresses for clients of etcd, each with the namespace whose key space it serves."""
+    """Addresses for the etcd API, each with the namespace whose key space it serves."""
     etcd_settings: EtcdSettings = field(default_factory=EtcdSettings)
     health: Address | None = None
     """Address of an HTTP port with health checks only, never encrypted. None: there is no such port."""
@@ -109,7 +110,7 @@ class NodeConfig:
     groups: int = 16
     """Data groups that a new cluster gets."""
     replicas: int = 3
-    """Replicas of each data group, at most one for each founding node."""
+    """Replicas of each data group, at most one for each initial member."""
     together: bool = False
     """Whether one node leads all groups, instead of an equal share for each node."""
     ordering: str | None = None
@@ -123,9 +124,9 @@ class NodeConfig:
     clients_max: int | None = None
     """Client connections at a time. None: as many as the limit on open files allows."""
     clients_per_address: int | None = None
-    """Those from one address. None: nine tenths of all, so that others can always connect."""
+    """Client connections from one address. None: nine tenths of all, so that others can always connect."""
     clients_per_user: int | None = None
-    """Those with a certificate of one user. None: nine tenths of all."""
+    """Client connections with a certificate of one user. None: nine tenths of all."""
     audit: Path | None = None
     """File of the audit log. None: the node keeps none."""
     tracing: bool = False
