@@ -14,7 +14,8 @@ To add an operation to the type ``NAME`` (``git grep -i set_ttl`` finds an examp
 3. ``NAME/handle.py``: add the method. Its docstring becomes the reference for Python, Go and Java.
 4. ``ops/commands/data/types/NAME.py``: add the command for the shell; ``typed.py`` explains the decorators.
 5. ``bench/verify/checker/models/NAME.py``: add the method to ``KIND``, and its effect to the model. Call it
-   in a workload of ``bench/verify/workloads/``.
+   in a workload; the shortest way is a script in ``bench/verify/workloads/sweep.py``.
 6. Run ``make generated``, which writes the blocking client, the gRPC API and the reference pages.
-7. Test it in ``tests/unit/primitives``. ``test_operations_covered.py`` fails until step 5 is done.
+7. List it in the tables of ``tests/unit/shards/engine/access/test_access_matrix.py``, and test it in
+   ``tests/unit/primitives``. ``test_operations_covered.py`` fails until step 5 is done.
 """
