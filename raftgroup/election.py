@@ -143,6 +143,7 @@ def on_vote(s: State, m: Message) -> None:
             become_follower(s, s.term, NOBODY)
         s.vote = m.sender
         s.elapsed = 0
+    # After the sync: a voter that crashed before it could vote a second time in this term.
     s.messages_after_sync.append(Message(
         MessageKind.VOTE_REPLY, s.id, m.sender, s.term, reject=not granted,
     ))
@@ -158,6 +159,7 @@ def _up_to_date(s: State, m: Message) -> bool:
 
 def on_pre_vote_reply(s: State, m: Message) -> None:
     """Starts an election once a quorum would vote for this replica."""
+    # See `_tell_removal`. The term shows that the committed entry is the one in this log.
     if m.commit > s.commit and s.log.term(m.commit) == m.log_term:
         s.commit = m.commit
     if s.role != Role.PRE_CANDIDATE or not (m.reject or m.term == s.term + 1):

@@ -36,6 +36,7 @@ def on_append(s: State, m: Message) -> None:
     else:
         _refuse(s, m)
         return
+    # Only what this message has shown to match, not `log.last`: the tail may be another leader's.
     if end > s.acknowledge:
         s.acknowledge = end
     # Behind this message's entries the log may still differ from the leader's.

@@ -43,7 +43,7 @@ def become_leader(s: State) -> None:
     s.uncommitted_bytes = ENTRY_BYTES
     s.own_first = Index(s.log.last + 1)
     # The log may contain a change of membership that is not applied yet. And until an entry of this term is
-    # committed, a former leader's change may still commit, with a quorum that shares no replica with ours.
+    # committed, a previous leader's change may still commit, with a quorum that shares no replica with ours.
     s.pending_membership = s.members_told = s.own_first
     s.log.append(Entry(s.term, s.own_first, EntryKind.EMPTY, b""))
 
@@ -107,6 +107,7 @@ def on_append_reply(s: State, m: Message) -> None:
     index = m.index
     if index > s.log.last:
         raise InvariantViolation(f"replica {m.sender} acknowledged {index}, beyond the leader's log")
+    # Replies may be late or repeated, so `match` never falls. An equal one still answers a probe.
     if index <= p.match:
         if p.state == ProgressState.PROBE and index == p.match:
             p.replicate()
@@ -221,6 +222,8 @@ def advance_commit(s: State) -> None:
     """Commits the entries that a quorum has durably, if they are of this leader's term (thesis, section
     3.6.2)."""
     index = joint_index([p.match for p in s.incoming], [p.match for p in s.outgoing])
+    # A majority is not enough for an entry of an earlier term. A replica whose last entry has a later term
+    # could still be elected, and overwrite it. Such entries commit with this leader's first one.
     if index > s.commit and index >= s.own_first:
         s.commit = Index(index)
 
@@ -337,6 +340,7 @@ def change_members(s: State, membership: Membership) -> None:
     install_members(s, heard=True)
     if s.transferee not in s.voters:
         s.transferee = NOBODY
+    # The new voters may be a quorum already for entries and reads, and then no further reply comes.
     advance_commit(s)
     confirm_reads(s)
     if s.id not in s.voters and s.transferee == NOBODY:

@@ -127,7 +127,8 @@ def has_output(s: CommonOptions) -> bool:
 
 def take_output(s: CommonOptions, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
     """Hands over ``entries`` and all else that waits. The hard state is written if the term or vote is new,
-    or with entries if the saved commit index trails too far. A new commit index alone costs no write."""
+    or with entries if the saved commit index trails too far. A new commit index alone costs no write:
+    a replica that restarts learns it from its leader."""
     hard_state: HardState | None = None
     is_due = len(entries) > 0 and s.commit - s.saved_commit > commit_trail_max
     if is_due or s.term != s.saved_term or s.vote != s.saved_vote:

@@ -72,6 +72,7 @@ class State(CommonOptions):
         """Index of the first entry of this leader's term."""
         self.progress: dict[ReplicaId, Progress] = {}
         self.own = Progress(replica_id, Index(1), True)
+        """The leader as a member. Its ``match`` grows with its syncs, so appends may leave before them."""
         self.peers: tuple[Progress, ...] = ()
         self.incoming: tuple[Progress, ...] = ()
         self.outgoing: tuple[Progress, ...] = ()
@@ -92,7 +93,7 @@ def enter_term(s: State, term: Term) -> None:
     s.vote = NOBODY
     s.term_unsynced = True
     s.candidacy = Term(0)
-    s.acknowledge = Index(0)
+    s.acknowledge = Index(0)  # It matched the previous leader's log, and says nothing about the next one's.
 
 
 def become_follower(s: State, term: Term, leader: ReplicaId) -> None:
@@ -127,9 +128,9 @@ def install_members(s: State, *, heard: bool = False) -> None:
     members = dict.fromkeys(
         membership.incoming + membership.outgoing + membership.learners + membership.learners_next
     )
-    former = s.progress
+    previous = s.progress
     following = s.log.last if heard else Index(s.log.last + 1)
-    s.progress = {member: former.get(member) or Progress(member, following, heard) for member in members}
+    s.progress = {member: previous.get(member) or Progress(member, following, heard) for member in members}
     s.own = s.progress.get(s.id) or Progress(s.id, following, True)
     s.own.active = True
     s.peers = tuple(p for p in s.progress.values() if p.id != s.id)

@@ -186,7 +186,7 @@ class Ready:
 
     @property
     def must_sync(self) -> bool:
-        """Whether a sync is needed."""
+        """Whether a sync is needed. A new hard state alone needs none, until a message depends on it."""
         return bool(self.entries) or bool(self.messages_after_sync)
 
 

@@ -1,10 +1,34 @@
 """The engine owns every replica of a node, and turns events into effects.
 
-It is synchronous, and reaches sockets, disk, clock and randomness only through its ports. A driver puts
-events into its inbox and calls :meth:`Engine.round`. One round drains the inbox, steps the groups that have
-something to do, writes one batch for all of them, and returns what to send, sync and close.
+It is synchronous, and has no socket, thread or clock of its own. A driver puts events into the inbox, calls
+:meth:`Engine.round`, and carries out the effects. A round has five steps:
 
-The engine creates its parts, gives each what it needs, and calls them in order. Each part does one thing.
+1. Handle the inbox, then the ticks that are due. A group that has work becomes *active*.
+2. ``_advance``: collect the messages and new entries of all active groups, and write the entries in one
+   batch. The write only fills buffers. Batches are numbered, and that number is what ``sync_round`` names.
+3. Request a sync. It runs on another thread, covers all earlier batches, and returns as an event.
+4. ``_apply``: apply committed entries, answer their requests, serve reads, and send events to watches.
+5. Do a slice of each long job: flushes, snapshots, slot moves and hashes.
+
+No round waits for the disk. A message that promises something waits instead, in a ``SyncWait``:
+
+- Votes, vote requests and append replies wait for the sync of their round's batch. Otherwise a node could
+  crash, forget, and then vote twice or lack an entry that the leader has counted.
+- Appends leave before the leader's own write, so that all disks work at the same time. That is safe because
+  the leader counts its own copy only after its own sync.
+- Answers to commands wait for no further sync: a committed entry is on a majority of disks. The rows that it
+  changes are written up to seconds later (``flushes.py``). After a crash the log rebuilds them.
+- Reads and keepalives wait for a ReadIndex round. On PostgreSQL they wait for a sync as well, because only an
+  append to the journal proves that no standby has taken over.
+
+For example, a put usually takes three rounds at the leader. The first logs it, sends the appends and requests
+a sync. The second learns that the sync is done. The third gets a follower's reply, commits, applies and
+answers. If both followers are faster than the leader's disk, the put commits without the leader's copy.
+
+The trap is that *written* does not mean *durable*, nor even *readable*. A round that writes nothing may still
+acknowledge entries of an earlier batch, so its replies wait for that batch's sync. And RocksDB may refuse a
+batch for a while. The engine is then *stalled*: heartbeats go on, but it applies, reads and flushes nothing,
+since the store lacks that batch.
 """
 
 from __future__ import annotations
@@ -235,7 +259,7 @@ class Engine:
         return sorted({*behind, *self.snapshots.catching_up()})
 
     def _measurements(self) -> dict[str, Any]:
-        """What this node has counted since its start, for its status."""
+        """The counters of this node, for its status."""
         database = self._process.database()
         return {
             **({} if database is None else {"database": database}),
@@ -325,13 +349,13 @@ class Engine:
 
         ``send`` takes effects that should not wait for the end of the round: first the messages to peers and
         the request for a sync, before anything is applied, and later answers, once there are many. So peers,
-        disk and clients work meanwhile. While this node serves watches, answers wait for the end of the
-        round, since events go first. Raises ``StoreFailed`` or ``StoreDamaged``, upon which the node must
+        disk and clients work meanwhile. Raises ``StoreFailed`` or ``StoreDamaged``, upon which the node must
         stop.
         """
         now_us = self._clock.monotonic_us()
         now_ms = now_us // 1000
         self.counts.round_us = now_us
+        # Events go first: a client returns from a call only when its watches have the call's events.
         self.outbox.send = None if self.watches.streams else send
         if self._ticks.is_sleeping:
             self._tick(now_ms)  # Before the event that woke the node, which may begin a timeout.
@@ -357,6 +381,7 @@ class Engine:
         if not self._greetings.is_idle:
             self._greetings.round(now_ms)
         stepped = self._advance(now_ms, send)
+        # A follower lets committed entries gather, unless a watch on this node waits for them.
         active = {
             group: driver for group, driver in stepped.items()
             if not driver.may_apply_later or self.watches.has_streams(group)
@@ -364,10 +389,12 @@ class Engine:
         if send is not None:
             peers, sync_round = self.outbox.take_peers(), self.writer.wanted()
             if peers or sync_round is not None:
+                # Applying keeps the GIL. The driver lets the sync thread begin first.
                 goes_on = sync_round is not None and any(
                     driver.applying.may_apply for driver in active.values()
                 )
                 send(Effects(peers=peers, sync_round=sync_round, goes_on=goes_on))
+        # Several of these steps write, and so may stall the store for those after them.
         if not self.writer.is_stalled:
             self._apply(now_ms, active)
             if self._replicas.are_missing:
@@ -448,12 +475,13 @@ class Engine:
             wait = driver.advance(now_ms, self.outbox, batch, stalled)
             if wait is not None:
                 waits.append(wait)
+        # The followers write while this node does.
         if send is not None and waits:
             peers = self.outbox.take_peers()
             if peers:
                 send(Effects(peers=peers))
         self.writer.write(batch, waits)
-        self._continue_synced()
+        self._continue_synced()  # If the batch was empty, the sync that its waits need may be done already.
         return active
 
     def _continue_synced(self) -> None:
@@ -496,6 +524,7 @@ class Engine:
         system = active.get(SYSTEM_GROUP)
         if system is not None and self.placement.refresh(system.applier):
             self._state_changed(now_ms)
+            # All nodes act on this state. They should not have to wait for the next heartbeat.
             if system.leads:
                 system.tell_commit()
                 self.local_groups.touch(system)
@@ -531,7 +560,7 @@ class Engine:
         self._ticks.heartbeat_ticks = config.heartbeat_ticks
 
     def _schedule_timers(self) -> None:
-        """Ends the turn of a group whose timers were applied, or that has none to fire."""
+        """Lets the next group fire timers, once the present one has applied its own or has none."""
         holder = self._timers.holder
         if holder is None or not self.groups[holder].applying.firing:
             following = self._timers.pass_on()
@@ -558,7 +587,7 @@ class Engine:
     def _wake_in_ms(self, now_ms: int, active: dict[GroupId, GroupDriver]) -> int:
         """How long the driver may wait until the next round, if nothing arrives."""
         if self.writer.is_stalled:
-            self.local_groups.active.update(active)
+            self.local_groups.active.update(active)  # This round could not apply their entries.
             return self.settings.stall_retry_ms
         if self.local_groups.active or self._inbox or self.outbox.internal or self._replicas.are_missing:
             return 0

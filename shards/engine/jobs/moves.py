@@ -34,7 +34,7 @@ class Moves:
         self._running: dict[int, OutgoingMove] = {}
         self._frozen: dict[GroupId, None] = {}
         """Groups with a replica here that has frozen slots."""
-        self._looks = False
+        self._must_reconcile = False
         """Whether a state has changed since it was last compared with the moves under way."""
         self._now_ms = 0
         self.ended = 0
@@ -43,7 +43,7 @@ class Moves:
     @property
     def is_idle(self) -> bool:
         """Whether a round has nothing to do here."""
-        return not self._running and not self._looks
+        return not self._running and not self._must_reconcile
 
     @property
     def due_ms(self) -> int:
@@ -65,24 +65,24 @@ class Moves:
         self._groups.touch(driver)
         for move in driver.intake.held.moves:
             if move not in driver.applier.frozen and move not in self._running:
-                driver.intake.resume(move, self._outbox)  # A former leader had logged the end of the move.
-        self._looks = True
+                driver.intake.resume(move, self._outbox)  # A previous leader had logged the end of the move.
+        self._must_reconcile = True
 
     def state_changed(self) -> None:
         """Notes that group 0's state has changed."""
-        self._looks = True
+        self._must_reconcile = True
 
     def tick(self) -> None:
         """Looks for moves of groups that this node leads since a moment ago."""
         state = self._cluster.state
-        self._looks = bool(self._running or self._frozen or (state is not None and state.moves))
+        self._must_reconcile = bool(self._running or self._frozen or (state is not None and state.moves))
 
     def round(self, now_ms: int) -> None:
         """Takes the next steps of all moves. Call it after the round's flushes, if the store takes writes."""
         self._now_ms = now_ms
-        if self._looks:
-            self._looks = False
-            self._look(now_ms)
+        if self._must_reconcile:
+            self._must_reconcile = False
+            self._reconcile(now_ms)
         for move in list(self._running.values()):
             if move.is_led:
                 move.advance(now_ms)
@@ -101,7 +101,7 @@ class Moves:
         self.ended += 1
         del self._running[move.id]
 
-    def _look(self, now_ms: int) -> None:
+    def _reconcile(self, now_ms: int) -> None:
         """Compares the moves under way with what group 0 and the groups led here say."""
         for move in list(self._running.values()):
             if not move.is_led:
@@ -109,12 +109,13 @@ class Moves:
         state = self._cluster.state
         if state is None:
             return
+        # A new leader acts only after it has applied all inherited entries: one of them may be a FREEZE.
         for group in list(self._frozen):
             driver = self._groups.all.get(group)
             if driver is None:
                 del self._frozen[group]
             elif driver.leads and driver.applied_inherited:
-                self._look_at_frozen(state, driver)
+                self._resume_frozen(state, driver)
         copies = sum(move.phase == Phase.COPY for move in self._running.values())
         for listed in state.moves.values():
             if copies >= COPIES_MAX:
@@ -128,8 +129,8 @@ class Moves:
         for move in list(self._running.values()):
             move.state_changed(now_ms, state)
 
-    def _look_at_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
-        """Continues the moves of former leaders that have frozen slots. Group 0 may have ended them."""
+    def _resume_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
+        """Continues the moves of previous leaders that have frozen slots. Group 0 may have ended them."""
         for number, frozen in driver.applier.frozen.items():
             if number in self._running or state.next_move <= number:
                 continue  # This node's replica of group 0 may not know the move yet.

@@ -1,11 +1,30 @@
 """One move of slots, as the leader of the source group carries it out.
 
-The leader copies the rows while its group serves the slots, freezes them once little is left, sends the rest,
-and has the target group activate them. The activation decides: from that entry on the slots belong to the
-target. Then group 0 publishes the new map, and the source drops the slots.
+The leader drives the move by records in three logs: its own, the target's and group 0's. The state machines
+that apply them are in ``primitives/host/moving/moves.py``. The phases (:class:`Phase`) are::
 
-Nothing here survives the leader. The next one finds out what was done from group 0's state, from the slots
-that are frozen in its own group, and from the target. Each request may be lost, or be logged twice.
+    COPY -> FREEZE -> FINISH -> PUBLISH -> RELEASE -> DONE
+     ^                  |          ^
+     |                  v          |  the target had activated the slots
+     +----- THAW <--- REFUSE ------+
+
+The group serves the slots during COPY. From FREEZE on, requests for them wait at the leader. FINISH sends the
+last rows and the ACTIVATE record. That entry in the target's log decides the move: before it the source may
+take the slots back, and after it never. Group 0 only publishes the result.
+
+A command takes effect once, wherever the move finds it. Suppose that a client's put is logged just before
+FREEZE, and its answer is lost. The source applies it, and stores the answer in the slot's deduplication
+table. That table moves with the other rows, so the target answers the retry from it. A put that arrives just
+after FREEZE is never logged here. It waits, gets ``WRONG_SLOT`` once the map names the target, and the client
+sends it there under the same number.
+
+Nothing in this module survives the leadership, and each request may be lost, late or logged twice. So every
+record names its *attempt*, and a later leader's attempts have higher numbers. A new leader that finds no
+frozen slots just copies again.
+
+The trap is an unknown outcome. Once slots are frozen, an ACTIVATE may be on its way, from this leader or from
+its predecessor. So no failure leads from FINISH straight to THAW, and a new leader that finds frozen slots
+begins in REFUSE. The target's log then orders the two records, and its answer says which way to go.
 """
 
 from __future__ import annotations
@@ -39,15 +58,14 @@ CHUNKS_MAX: Final = 4
 """Chunks under way while the group serves the slots."""
 FROZEN_CHUNKS_MAX: Final = 32
 """Chunks under way once the slots are frozen."""
-REST_ROWS: Final = 256
-"""Slots freeze when about so many rows are left. Each try allows twice as many, since clients may write
-faster than rows are copied."""
+FREEZE_ROWS: Final = 256
+"""Slots freeze when about so many rows are left. Each try allows twice as many."""
 RETRY_MS: Final = 50
 RETRIES_MAX: Final = 20
 """While rows are copied, the interval of retries grows up to so many times ``RETRY_MS``. It stays short once
 clients wait."""
 FREEZE_GAP_MS: Final = 200
-"""After slots have left a group, no others freeze there for so long. Former clients need these gaps: they
+"""After slots have left a group, no others freeze there for so long. Older clients need these gaps: they
 count no confirmation while they have something in frozen slots."""
 CONFIRM_GAP_MS_MAX: Final = 3000
 """The gap lasts until each client that asked meanwhile has its lease confirmed. A client that has vanished
@@ -142,7 +160,7 @@ class OutgoingMove:
         self._sender: Final = sender
         self._export: SlotExport | None = None
         self._attempts = 0
-        self._asked = 0
+        self._in_flight = 0
         """Requests without an answer."""
         self._again_ms = 0
         """Nothing happens before this time, since the last request has failed."""
@@ -154,16 +172,16 @@ class OutgoingMove:
         """Whether one of them was lost, so that all are sent again."""
         self._activates = False
         """Whether the activation is under way."""
-        self._passed = False
+        self._is_copied_once = False
         """Whether all rows were copied once."""
-        self._rest_rows = REST_ROWS
+        self._freeze_rows = FREEZE_ROWS
         self._flush: Index | None = None
         """The entry up to which the state must be written before the slots freeze."""
         self._times: Final = [0, 0, 0, 0]
         """When requests began to wait, and when the slots were frozen, the rest was sent, and the target had
         activated the slots."""
         frozen = driver.applier.frozen.get(self.id)
-        if frozen is not None:  # By a former leader.
+        if frozen is not None:  # By a previous leader, whose export is lost: see the trap above.
             self.attempt = frozen.attempt
             self.phase = Phase.REFUSE
             driver.intake.hold(self.id, self.slots, self._outbox)
@@ -179,7 +197,7 @@ class OutgoingMove:
     @property
     def due_ms(self) -> int:
         """When to call :meth:`advance`, if no answer comes before."""
-        if self._asked:
+        if self._in_flight:
             return NEVER_MS
         return self._again_ms or self._sender.free_ms
 
@@ -203,14 +221,16 @@ class OutgoingMove:
     def _enter(self, phase: int) -> None:
         self._sender.forget(self.id)
         self.phase = phase
-        self._asked = self._again_ms = self._tries = 0
+        self._in_flight = self._again_ms = self._tries = 0
 
     def state_changed(self, now_ms: int, state: ClusterState) -> None:
         """Compares the move with group 0's state, which may have ended it."""
+        # A move that the state lacks has ended, unless this node's replica of group 0 has yet to see it.
         if self.id in state.moves or state.next_move <= self.id or self.phase >= Phase.THAW:
             return
         if state.shard_map.group(self.slots[0]) != self.source:
             if self.phase != Phase.RELEASE:
+                # Waiting clients are redirected only now, when this node's map names the new owner.
                 self._driver.intake.left(self.id, self.slots, self._outbox)
                 self._report(now_ms)
                 self._enter(Phase.RELEASE)
@@ -242,7 +262,7 @@ class OutgoingMove:
             self._copy(now_ms)
         elif self.phase == Phase.FINISH:
             self._finish(now_ms)
-        elif not self._asked:
+        elif not self._in_flight:
             self._ask()
 
     def _ask(self) -> None:
@@ -261,7 +281,7 @@ class OutgoingMove:
         self._send(0, group, encode_move(Move(step, self.id, self.attempt, number, body)))
 
     def _send(self, chunk: int, group: GroupId, record: bytes) -> None:
-        self._asked += 1
+        self._in_flight += 1
         self._sender.send(self.id, chunk, group, record)
 
     def _continue(self) -> None:
@@ -269,12 +289,12 @@ class OutgoingMove:
         self._groups.touch(self._driver)
 
     def _begin(self) -> SlotExport:
-        """Begins an attempt. Its number is higher than those of all former leaders."""
+        """Begins an attempt. Its number is higher than those of all previous leaders."""
         self._attempts += 1
         self.attempt = self.term << _TERM_SHIFT | self._attempts
         self._unacknowledged.clear()
-        self._repeats = self._activates = self._passed = False
-        self._rest_rows, self._flush = REST_ROWS, None
+        self._repeats = self._activates = self._is_copied_once = False
+        self._freeze_rows, self._flush = FREEZE_ROWS, None
         self._export = self._driver.applier.export(self.id, self.attempt, self._epochs)
         return self._export
 
@@ -282,19 +302,19 @@ class OutgoingMove:
         """Sends rows until few are left, and then freezes the slots."""
         export = self._export or self._begin()
         applying = self._driver.applying
+        # The export learns of changes only from flushes. So `export.left` counts only right after one.
         if self._flush is not None and applying.flushed_index >= self._flush:
             self._flush = None
-            if export.left <= self._rest_rows and self._may_freeze(now_ms):
+            if export.left <= self._freeze_rows and self._may_freeze(now_ms):
                 self._freeze(now_ms)
                 return
-            self._rest_rows *= 2
+            self._freeze_rows *= 2  # Otherwise steady writes could put off the freeze for ever.
         self._stage(now_ms, export)
-        self._passed = self._passed or not export.left
-        if self._passed and not self._unacknowledged and not self._may_freeze(now_ms):
-            self._flush, self._rest_rows = None, REST_ROWS
+        self._is_copied_once = self._is_copied_once or not export.left
+        if self._is_copied_once and not self._unacknowledged and not self._may_freeze(now_ms):
+            self._flush, self._freeze_rows = None, FREEZE_ROWS
             self._again_ms = now_ms + RETRY_MS
-        elif self._passed and not self._unacknowledged:
-            # The export lacks what is not written yet.
+        elif self._is_copied_once and not self._unacknowledged:
             if self._flush is None:
                 self._flush = applying.applied
                 applying.flush_soon()
@@ -311,13 +331,15 @@ class OutgoingMove:
     def _stage(self, now_ms: int, export: SlotExport) -> None:
         """Sends chunks to the target, as many as may be under way, or repeats those that were lost."""
         if self._repeats:
-            if not self._asked:
+            # The target takes chunks only in order. All are sent again once none is in flight.
+            if not self._in_flight:
                 self._repeats = False
                 for number, record in self._unacknowledged.items():
                     self._send(number, self.target, record)
             return
         is_frozen = self.phase == Phase.FINISH
         chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX
+        # Clients wait for frozen slots, so the rate limit no longer applies.
         while len(self._unacknowledged) < chunks_max and (is_frozen or now_ms >= self._sender.free_ms):
             number = export.chunks
             body = export.stage(CHUNK_BYTES)
@@ -347,12 +369,13 @@ class OutgoingMove:
         self._stage(now_ms, export)
         if self._repeats or self._activates:
             return
+        # The activation need not wait for acknowledgements. The target refuses it if a chunk is missing.
         if export.is_complete:
             self._times[2] = now_ms
             self._activates = True
             record = Move(MoveStep.ACTIVATE, self.id, self.attempt, export.chunks, export.activation())
             self._send(_ACTIVATION, self.target, encode_move(record))
-        elif self._driver.applying.is_dirty:
+        elif self._driver.applying.is_dirty:  # The last changes before the freeze have yet to be flushed.
             self._driver.applying.flush_soon()
             self._continue()
 
@@ -360,10 +383,10 @@ class OutgoingMove:
 
     def answered(self, now_ms: int, chunk: int, answer: bytes) -> None:
         """Takes the answer to a request of this phase."""
-        self._asked -= 1
+        self._in_flight -= 1
         self._continue()
         code, _, result = decode_answer(answer)
-        if code not in (Code.OK, Code.CONDITION):
+        if code not in (Code.OK, Code.CONDITION):  # CONDITION: logged, but the state machine said no.
             self._failed(now_ms, chunk)
             return
         self._tries = 0
@@ -378,6 +401,7 @@ class OutgoingMove:
                 self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
         elif self.phase == Phase.PUBLISH:
+            # `state_changed` ends this phase, because RELEASE needs the version of the new map.
             self._again_ms = now_ms + PUBLISHED_MS
         elif self.phase == Phase.RELEASE:
             self._sender.freeze_ms[self.source] = now_ms + FREEZE_GAP_MS
@@ -394,7 +418,7 @@ class OutgoingMove:
             if frozen is None:
                 self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)
-            else:  # By another attempt.
+            else:  # Another attempt has frozen them, and the target must refuse that one, too.
                 self.attempt = frozen.attempt
                 self._enter(Phase.REFUSE)
 
@@ -420,7 +444,7 @@ class OutgoingMove:
             self._activates = False
         elif self.phase == Phase.COPY:
             self._copy_again(now_ms)
-        else:
+        else:  # The target cannot finish this attempt. The slots may thaw only after it has refused.
             self._end_export()
             self._enter(Phase.REFUSE)
 

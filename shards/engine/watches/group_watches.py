@@ -1,9 +1,28 @@
 """Streams the events of one replica to the clients that watch its partitions.
 
-A stream is *covered* by its group's watermark once it has had all events applied here. From then on each
-round's events are encoded once, and sent to all covered streams that want them. Any other stream has a
-cursor, and reads the replicated history from there, a bounded slice a round, until it has caught up. Nothing
-is buffered for slow clients.
+Events are replicated rows: each partition has a bounded *history* (``primitives/host/history.py``). A watch
+is not replicated. It is only a position in that history, so any voter can serve it, and a client can resume
+it at another node. The node buffers nothing for slow clients. A stream is in one of three states:
+
+- *lagging*: it has a cursor, and reads the history from there, a slice in each round, as far as the client's
+  credit allows. Every stream begins so. If the history has dropped its position, it ends with ``COMPACTED``.
+- *covered*: it has had all events applied here, and needs no cursor. A round encodes its new events once, and
+  sends the same bytes to all covered streams that want them. A stream without enough credit lags again.
+- *unconfirmed*: its partition is not open here, and may have been deleted. It waits until the partition
+  opens, or the leader says that it is gone (``node_watches.py``).
+
+A *watermark* tells a connection that its covered streams of this group are complete up to a revision. The
+client needs that when a stream gets no events: it resumes from there, and it returns from a call only when
+its watches have reached the call's revision.
+
+For example, a client watches from revision 90 while the group is at 100. The stream reads events 91 to 100
+from the history, and becomes covered. Revision 101 changes a watched key, and the round sends that event.
+Revision 102 changes another primitive, and the client gets only the watermark 102.
+
+The trap is a watermark that overtakes something. It covers a connection's streams all at once, so the client
+must first hear of each stream that it no longer covers: one that lags again, or one that has ended because
+its slot is frozen. Otherwise the client would resume that stream behind events that it never got. So a round
+sends events, then the ends of streams, then the changes of state, and the group's watermark last.
 """
 
 from __future__ import annotations
@@ -268,10 +287,12 @@ class GroupWatches:
         events = self.driver.applying.take_events()
         if events:
             self._push(events, outbox, ended)
+        # After the push, so that covered streams get a slot's last events before they end.
         frozen = tuple(self._applier.frozen)
         if self._applier.ownership_version != self._version or frozen != self._frozen:
             self._frozen = frozen
             self._check_owner(ended)
+        # Only now: a stream that fell behind in the push resumes from the previous revision.
         self._revision = self._applier.revision
         if self._unconfirmed:
             self._resume_opened()

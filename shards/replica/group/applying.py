@@ -213,6 +213,7 @@ class Applying:
             budget -= ENTRY_COST + min(len(entry.data), ENTRY_COST_MAX)
             if entry.kind == EntryKind.NORMAL and is_move(entry.data):
                 if wants_flush(entry.data) and self.is_dirty:
+                    # This step replaces the slots' rows in the store, and must find all rows there.
                     self._wants_flush = True
                     break
                 self.has_moved = True
@@ -227,6 +228,7 @@ class Applying:
             elif entry.kind != EntryKind.EMPTY:
                 membership = self._membership(entry)
             elif entry.term == led_term:
+                # An empty entry of this term: all sessions of previous leaders are applied by now.
                 self._leases.confirmed(now_ms, self.applier.sessions)
             self.applied = entry.index
         if self.opened is not None and self.opened.arrived:
@@ -277,6 +279,7 @@ class Applying:
         outbox.counts.entries += 1
         proposed = self.waiters.pop(entry.index)
         if proposed is not None and proposed.term != entry.term:
+            # Another leader's entry has taken this index, so its answers are not for these requests.
             self.lose(proposed.origins, outbox)
             proposed = None
         try:

@@ -249,6 +249,7 @@ class GroupDriver:
         if self.is_halted:
             return None
         replica = self.replica
+        # Terms are compared, not roles: a replica may lose and win the leadership between two rounds.
         if (replica.term if replica.role == Role.LEADER else 0) != self.leadership.term:
             self._role_changed(now_ms, outbox)
         if self.leadership.term:
@@ -277,6 +278,7 @@ class GroupDriver:
             if self.leadership.term:
                 for entry in ready.entries:
                     self.applying.waiters.written(entry.index, outbox.counts.round_us)
+            # The entries may replace a longer tail of an earlier term, which the batch deletes up to `last`.
             batch.append(self.group, ready.entries, last)
             last = self._written = ready.entries[-1].index
         if ready.hard_state is not None:
@@ -285,7 +287,7 @@ class GroupDriver:
             self.applying.take(ready.committed, outbox.counts.round_us)
         unproven: Sequence[ReadState] | None = None
         if ready.reads:
-            if self.reads_need_sync:
+            if self.reads_need_sync:  # The only voter is its own quorum, which proves nothing on PostgreSQL.
                 unproven = ready.reads
             else:
                 self._confirm(ready.reads, outbox)
@@ -369,7 +371,7 @@ class GroupDriver:
             self.intake.proposals.add(encode_fire(fire), fire, NO_REPLY)
         for number in self.leases.expired(now_ms) if self.leases.is_due(now_ms) else ():
             session = self.applier.session(number)
-            if session is not None:
+            if session is not None:  # It may have ended in another way since its lease began.
                 expire = Expire(session[1], number)
                 self.intake.proposals.add(encode_expire(expire), expire, NO_REPLY)
 
@@ -398,12 +400,15 @@ class GroupDriver:
         self.leases.elected(now_ms, self.applier.sessions)
         for number in self.applier.closing:
             self.leases.closing(now_ms, number)
+        # A previous leader froze these slots. Requests wait until the move's outcome is known.
         for move, frozen in self.applier.frozen.items():
             self.intake.hold(move, frozen.slots, outbox)
             self.applying.has_moved = True  # The engine looks at the move.
         self.preferred_until_ms = 0
 
     def _leadership_lost(self, outbox: Outbox) -> None:
+        # Queued requests were never logged, and are refused. A successor may still commit logged ones, so
+        # their outcome is unknown.
         self.intake.clear(outbox)
         self.applying.lose(self.applying.waiters.clear(), outbox)
         self.reads.clear(outbox)

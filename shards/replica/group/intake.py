@@ -112,6 +112,7 @@ class Intake:
     ) -> None:
         slot = command.slot
         held = self.held.slots
+        # The group does not own a frozen slot, but the map still sends clients here. Their commands wait.
         if slot >= SLOTS or (not self._applier.owns(slot, command.epoch) and slot not in held):
             outbox.answer(origin, encode_answer(Code.WRONG_SLOT, 0))
             return
@@ -126,7 +127,7 @@ class Intake:
                     check_machine(*running, table)
             except Refused:
                 if not self._leadership.has_inherited(self._applying.applied):
-                    # It may be among the entries of a former leader.
+                    # A previous leader may have logged it. A refusal would claim that it had no effect.
                     outbox.answer(origin, encode_answer(Code.LOST, 0))
                     return
                 if not self._is_taken(command):
@@ -228,6 +229,7 @@ class Intake:
     def left(self, move: int, slots: Sequence[int], outbox: Outbox) -> None:
         """Another group serves these slots now: sends all clients there that wait for anything in them."""
         refusal = encode_answer(Code.WRONG_SLOT, 0)
+        # These calls keep their places in line, which have moved. A retry at the target waits there.
         for origin in self._applying.waiters.pop_slots(frozenset(slots)):
             outbox.answer(origin, refusal)
         self.resume(move, outbox)

@@ -1,8 +1,32 @@
 """The leases of a group's sessions, as its leader counts them.
 
-Leases are not replicated. A new leader restarts every lease at its election, and a keepalive renews a lease
-from its arrival. The client counts from when it sent the keepalive, so it gives up a lease before the leader
-does.
+A session holds its locks until the group applies an EXPIRE record for it. The leader proposes that record
+when it has had no keepalive for the session's timeout. The client keeps its own count
+(``router/session/leases.py``). Neither keepalives nor deadlines are logged, and no clocks are compared. Yet
+the holder always learns of a lost lock before another client can get it, by three rules:
+
+1. The client counts from when it *sent* the last confirmed keepalive, and takes 2 % off for clock drift. The
+   leader counts from when that keepalive *arrived*, which is later.
+2. The leader confirms a keepalive only after a ReadIndex round that began after its arrival (``reads.py``).
+   So any successor is elected after that arrival, and a successor restarts all leases at its election.
+3. Once the leader has proposed EXPIRE, it confirms the lease no more. A successor may inherit that record,
+   but a ReadIndex round makes it apply all inherited entries before it confirms anything.
+
+For example, with a timeout of 10 s, a keepalive leaves at 0 s, arrives at 0.3 s and is confirmed. Then the
+network fails. The client gives up its locks at 9.8 s by its own clock. The leader proposes EXPIRE at 10.3 s.
+If a new leader is elected at 6 s, it does so at 16 s. A lease may end late, but never early.
+
+At the leader a lease is in one of three states:
+
+- *live*: keepalives renew it, and are confirmed.
+- *closing*: an administrator has ended the session, or its user has lost a right. Keepalives are answered
+  "gone". The locks stay for one more timeout, because the client may not get that answer.
+- *expiring*: EXPIRE is proposed. Keepalives get no answer, because the record may yet be lost with this
+  leadership, and the session would then live on.
+
+The trap is to confirm at once, as a leader could from its own memory. A deposed leader that has not noticed
+would go on confirming, while its successor hears no keepalive, ends the session and grants the lock again.
+A slot move has the same trap, with the target group as the successor: see ``Reads._serve_confirm``.
 """
 
 from __future__ import annotations
@@ -19,7 +43,10 @@ class LeaderLeases:
 
     def __init__(self) -> None:
         self._heard: dict[int, int] = {}
+        """When each lease was last renewed, by session number. The others count from the election."""
         self._due: list[tuple[int, int, int]] = []
+        """A heap of (deadline, session number, timeout). A renewal leaves it alone, so that keepalives are
+        cheap. A deadline in it may thus be too early, and :meth:`expired` corrects it."""
         self._expiring: set[int] = set()
         self._closing: set[int] = set()
         self._elected_ms = 0
@@ -43,7 +70,7 @@ class LeaderLeases:
         self._heard[number] = now_ms
 
     def confirmed(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
-        """Starts the leases of sessions that former leaders registered and that were applied after the
+        """Starts the leases of sessions that previous leaders registered and that were applied after the
         election. Called when the leader's own first entry is applied, and so all earlier ones."""
         known = self._expiring.union(number for _, number, _ in self._due)
         for number, _, timeout_ms in sessions:
@@ -113,7 +140,7 @@ class LeaderLeases:
             at_ms = self._heard.get(number, self._elected_ms) + timeout_ms
             if at_ms > now_ms:
                 heapq.heappush(due, (at_ms, number, timeout_ms))
-            elif number not in self._expiring:
+            elif number not in self._expiring:  # A session that registered again is in the heap twice.
                 self._expiring.add(number)
                 found.append(number)
         return found

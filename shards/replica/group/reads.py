@@ -138,6 +138,7 @@ class Reads:
                 answer = applier.query(query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
                 if answer[0] == Code.WRONG_SLOT and slot in self.held.slots:
+                    # The slot froze during the ReadIndex round. No map names its new owner yet.
                     self.held.hold(slot, origin, encode_query(query), outbox)
                 else:
                     outbox.answer(origin, answer)
@@ -193,22 +194,25 @@ class Reads:
             self.linearizable.check_freshness(FreshnessCheck(node, number))
 
     def _serve_confirm(self, asked: LeaseCheck, outbox: Outbox) -> None:
-        """Confirms a lease, or says that it is gone. If a slot with rows of the session has left the group,
-        or is leaving, the confirmation counts only once the client's map shows that. Otherwise the client
-        would count on a lease that the slot's new group does not know."""
+        """Answers a keepalive, after its ReadIndex round. ``leases.py`` explains the rules."""
         given = outbox.keepalive(asked.node, asked.connection, asked.keepalive)
         slot = [asked.slot] if asked.follows else []
         registration = self._applier.registration_in(asked.slot, asked.session_id, asked.number)
         left_at = self._applier.left_at(registration) if registration else 0
+        # The slot is not served here, or the session has rows in one that is frozen or has left. The target
+        # may count a lease for that slot already, and hears none of these keepalives. So a confirmation may
+        # count only once the client's map shows which slots it no longer covers.
         if registration is None or (left_at and asked.follows and asked.map_version < left_at):
             moving = [self._group, asked.number, *slot]
             if registration and asked.slot == GROUP_SLOT:
+                # The next freeze waits for this client, or a series of moves would use up its lease.
                 self._leases.unconfirmed.add(registration)
                 if not self._leases.is_expiring(registration):
                     moving += self._applier.awaited_map(registration)
             given.moving.append(moving)
             return
         self._leases.unconfirmed.discard(registration)
+        # Only a client that cannot follow moves gets here with an older map. It must give up the lease.
         if not registration or left_at > max(asked.map_version, 0) or self._leases.is_closing(registration):
             given.gone.append([self._group, asked.number, *slot])
         elif not self._leases.is_expiring(registration):

@@ -22,7 +22,7 @@ The safety rules:
 
 Without input or output, so that the simulator runs them:
 
-- ``roles.py``: the life of a process, as a standby and as the active one. Start reading here.
+- ``roles.py``: the life of a process, with an example of a takeover. Start reading here.
 - ``journal.py``: what a process needs from the database
 - ``steps.py``: the contents of records
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps

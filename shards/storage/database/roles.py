@@ -1,6 +1,27 @@
-"""The life of a process: it follows the journal as a standby, takes over, serves, and is deposed or resigns.
+"""The life of a process on PostgreSQL. The numbered safety rules are in ``__init__.py``.
 
-All of it runs on one thread, beside the node's event loop, and is the only user of the journal.
+All of it runs on one thread beside the node's event loop, and is the only user of the journal. The roles::
+
+    LOADING --caught up--> STANDBY --silence--> ACTIVE --deposed--> LOADING, with an empty cache
+
+A loading process replays the last whole copy of the store and all later records. A standby goes on replaying.
+The active process runs the node, and commits the node's writes as records. The commit takes the place of the
+disk's sync: the engine acknowledges a write only after it.
+
+There is no lock and no lease. Each append names the number and the writer of the record before it, and the
+database refuses it if the journal ends otherwise. A standby takes over by appending one empty record under a
+new writer id, so every later append of the previous writer fails. The timeout only decides when to try.
+
+For example, A is active and freezes after record 41. Two seconds later B appends record 42, and starts its
+node on its warm cache. A wakes up with a client's read. That read waits for an append, and A's record 42 is
+refused. A sees B's record and stops its node. It also discards its cache, which has writes that the journal
+never got. No client has seen those writes.
+
+The trap is the database's own failover. An asynchronous replica may lack acknowledged records, and its
+journal looks as sound as any other. Only the *timeline* shows the failover, and each record names the one on
+which its writer knew the journal to be whole. While the two differ, no standby takes over, unless the
+operator has declared failovers lossless. The active process sends the missing records again from memory, and
+then appends one with the new timeline. If that process is gone as well, only ``quorate recover`` goes on.
 """
 
 from __future__ import annotations
@@ -168,7 +189,7 @@ class Roles:
                     await self._serve(writer, store)
                 except Deposed as reason:
                     self._become(LOADING, f"this process is no longer active: {reason}", is_problem=True)
-                    self.follower.reset()
+                    self.follower.reset()  # The cache may have batches that were never committed.
                     self.problem = self.doubt = self.lost_writes = ""
         except Stopping:
             await self._leave()
@@ -282,6 +303,7 @@ class Roles:
     async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
         look, follower, settings = await self._report(), self.follower, self.settings
         head, last, cache = look.head, follower.last, follower.cache
+        # The cache must have every record up to the one that the takeover follows.
         if objection(look, settings.is_lossless) or cache is None or head != last:
             return None
         if not follower.is_whole:
@@ -339,9 +361,11 @@ class Roles:
             if wanted is not None:
                 starts_until_ms = 0
             elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
+                # The node writes nothing while it starts, and standbys would take that for its death.
                 writer.add_empty()
             try:
                 while writer.has_unsent:
+                    # Taken before the append: it proves nothing for reads that arrive while it is under way.
                     began_us, asked = clock.monotonic_us(), host.requested()
                     await writer.send()
                     self._committed(writer.acknowledged, clock.monotonic_us() - began_us)

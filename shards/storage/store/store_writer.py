@@ -66,6 +66,7 @@ class StoreWriter:
         """
         is_left_out = batch.is_empty and not _have_reads(waits)
         if waits:
+            # Without a batch of their own, the replies still promise what earlier batches have.
             self._waits.append((self._next - 1 if is_left_out else self._next, waits))
         if is_left_out:
             return not self._refused
@@ -96,7 +97,7 @@ class StoreWriter:
         if not self._waits or self._waits[-1][0] <= self._requested:
             return None  # Nothing is new, as in most rounds.
         for number, _ in reversed(self._waits):
-            if number <= self._written:
+            if number <= self._written:  # A sync cannot cover a batch that the store has refused.
                 if number <= self._requested:
                     return None
                 self._requested = number
