@@ -6,8 +6,8 @@ from typing import Final
 
 from quorate.raftgroup.leading import become_leader, quorum_heard, send_heartbeats
 from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, hears_leader, random_timeout
+from quorate.raftgroup.quiescence import may_follower_quiesce, member_woke
 from quorate.raftgroup.quorum import Vote, joint_vote
-from quorate.raftgroup.resting import does_not_rest, may_follower_rest
 from quorate.raftgroup.state import State, become_follower, enter_term
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Role, Term
 
@@ -48,7 +48,7 @@ def tick_leader(s: State, number: int | None) -> None:
 
 def tick_follower(s: State) -> None:
     """Starts a campaign when no leader was heard for the timeout."""
-    if may_follower_rest(s):
+    if may_follower_quiesce(s):
         return
     s.elapsed += 1
     if s.elapsed >= s.timeout and may_campaign(s):
@@ -219,7 +219,7 @@ def accept_term(s: State, m: Message) -> bool:
         return False
     if kind in (MessageKind.PRE_VOTE, MessageKind.VOTE) and hears_leader(s) and not m.context:
         if m.sender != s.leader:
-            does_not_rest(s, m.sender)
+            member_woke(s, m.sender)
             return False
         s.leader = NOBODY  # A leader that asks for votes has stepped down.
     if kind == MessageKind.PRE_VOTE or (kind == MessageKind.PRE_VOTE_REPLY and not m.reject):

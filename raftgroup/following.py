@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.raftgroup.ordering import hear_goal, send
-from quorate.raftgroup.resting import may_follower_rest
+from quorate.raftgroup.quiescence import may_follower_quiesce
 from quorate.raftgroup.state import State, become_follower
 from quorate.raftgroup.types import NOBODY, Entry, Index, InvariantViolation, Message, MessageKind, Role
 
@@ -59,11 +59,11 @@ def on_heartbeat(s: State, m: Message) -> None:
         s.commit = m.commit
     if m.hint:  # Otherwise the leader may have committed more than it says.
         hear_goal(s, m.hint)
-    s.rest_offer = m.hint if s.config.rests else Index(0)
+    s.quiesce_offer = m.hint if s.config.rests else Index(0)
     if not m.reject:
         send(s, Message(
             MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, commit=s.commit, context=m.context,
-            hint=m.hint if may_follower_rest(s) else Index(0),
+            hint=m.hint if may_follower_quiesce(s) else Index(0),
         ))
 
 

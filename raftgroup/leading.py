@@ -146,7 +146,7 @@ def on_heartbeat_reply(s: State, m: Message) -> None:
     if p is None:
         return
     p.active = True
-    p.rests_at = m.hint
+    p.quiesced_at = m.hint
     if m.context > p.context:
         p.context = m.context
         confirm_reads(s)
@@ -270,17 +270,17 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
     # A reply tells nothing new about a member that was heard since the last quorum check and lacks nothing.
     needs_no_reply = p.active and not context and not p.check_window and p.state == ProgressState.REPLICATE
     last = s.log.last
-    may_rest = (
+    may_quiesce = (
         s.config.rests and p.match == last and s.commit == last and s.transferee == NOBODY
         and s.id in s.voters
     )
-    if may_rest and p.rests_at != last and p.asked_to_rest_at != last:
-        p.asked_to_rest_at = last
-        needs_no_reply = False  # The sooner the member rests, the sooner the group costs nothing.
+    if may_quiesce and p.quiesced_at != last and p.offered_at != last:
+        p.offered_at = last
+        needs_no_reply = False  # The sooner the member quiesces, the sooner the group costs nothing.
     # Behind ``match`` a follower's log may differ from the leader's, whatever is committed.
     send(s, Message(
         MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=min(p.match, s.commit), reject=needs_no_reply,
-        hint=last if may_rest else Index(0), context=context, clock=s.clock,
+        hint=last if may_quiesce else Index(0), context=context, clock=s.clock,
     ))
 
 
@@ -324,7 +324,7 @@ def lost_messages(s: State, replica: ReplicaId) -> None:
     """Goes back to one message at a time, because messages to a member were dropped on this side."""
     p = s.progress.get(replica)
     if p is not None:
-        p.rests_at = Index(0)
+        p.quiesced_at = Index(0)
         if p.state == ProgressState.REPLICATE:
             p.probe(Index(p.match + 1))
 

@@ -8,7 +8,7 @@ from typing import Final
 from quorate.raftgroup.types import Entry, Index, InvariantViolation, LogReader, Term
 
 ENTRY_BYTES: Final = 64
-"""What an entry counts for besides its data, wherever bytes are limited."""
+"""The overhead of an entry, wherever bytes are limited."""
 _OBJECT_BYTES: Final = 100
 """The memory of an entry's objects, besides twice ``ENTRY_BYTES``."""
 

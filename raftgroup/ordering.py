@@ -1,4 +1,4 @@
-"""What a host asks of the protocol that orders a group's log, and the state that all such protocols keep.
+"""The interface of a protocol that orders a group's log, and the state that all such protocols keep.
 
 ``replica.py`` is Raft, and ``nopaxos/`` NOPaxos. A *term* is the time of one leader; NOPaxos calls it a view.
 """
@@ -40,8 +40,8 @@ UNHEARD: Final = Index(1 << 60)
 """The goal of a replica that no leader has told how far the log goes."""
 
 
-class CommonOptions:
-    """What a replica knows in any protocol."""
+class CommonState:
+    """The state of a replica in any protocol."""
 
     __slots__ = (
         "applied", "clock", "commit", "config", "elapsed", "goal", "handed", "id", "leader", "log",
@@ -95,29 +95,29 @@ class CommonOptions:
         self.messages_after_sync: list[Message] = []
 
 
-def send(s: CommonOptions, message: Message) -> None:
+def send(s: CommonState, message: Message) -> None:
     """Sends a message that depends only on the term: at once, unless the term is not durable yet."""
     (s.messages_after_sync if s.term_unsynced else s.messages).append(message)
 
 
-def random_timeout(s: CommonOptions) -> int:
+def random_timeout(s: CommonState) -> int:
     """Ticks without a leader before a campaign (thesis, section 3.4)."""
     return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
 
 
-def hears_leader(s: CommonOptions) -> bool:
+def hears_leader(s: CommonState) -> bool:
     """Whether a leader was heard recently, so that this replica must not help to replace it (thesis, section
     4.2.3)."""
     return s.leader != NOBODY and s.elapsed < s.config.election_ticks
 
 
-def hear_goal(s: CommonOptions, index: Index) -> None:
+def hear_goal(s: CommonState, index: Index) -> None:
     """A leader tells how far its log goes. A later leader's log may be shorter."""
     if index < s.goal:
         s.goal = index
 
 
-def has_output(s: CommonOptions) -> bool:
+def has_output(s: CommonState) -> bool:
     """Whether there is something to write, send, apply or answer."""
     return bool(
         s.messages or s.messages_after_sync or s.log.unwritten <= s.log.last or _may_hand_out(s)
@@ -125,7 +125,7 @@ def has_output(s: CommonOptions) -> bool:
     )
 
 
-def take_output(s: CommonOptions, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
+def take_output(s: CommonState, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
     """Hands over ``entries`` and all else that waits. The hard state is written if the term or vote is new,
     or with entries if the saved commit index trails too far. A new commit index alone costs no write:
     a replica that restarts learns it from its leader."""
@@ -145,12 +145,12 @@ def take_output(s: CommonOptions, entries: Sequence[Entry], commit_trail_max: in
     return ready
 
 
-def _may_hand_out(s: CommonOptions) -> bool:
+def _may_hand_out(s: CommonState) -> bool:
     """Whether entries are committed that the host should apply next."""
     return s.commit > s.handed and s.handed - s.applied < s.config.unapplied_max
 
 
-def _committed(s: CommonOptions) -> Sequence[Entry]:
+def _committed(s: CommonState) -> Sequence[Entry]:
     """Takes the next entries to apply."""
     entries = s.log.slice(Index(s.handed + 1), Index(s.commit + 1), s.config.committed_bytes_max)
     s.handed = entries[-1].index
@@ -161,7 +161,7 @@ def _committed(s: CommonOptions) -> Sequence[Entry]:
     return entries
 
 
-def note_applied(s: CommonOptions, index: Index) -> None:
+def note_applied(s: CommonState, index: Index) -> None:
     """The host has applied all entries up to ``index``."""
     if index > s.handed or index < s.applied:
         raise InvariantViolation(f"applied {index}, with {s.applied} to {s.handed} possible")
@@ -183,7 +183,7 @@ class Ordering:
 
     __slots__ = ("_common",)
 
-    def __init__(self, common: CommonOptions) -> None:
+    def __init__(self, common: CommonState) -> None:
         self._common: Final = common
 
     # --- State --------------------------------------------------------------------------------------
@@ -434,25 +434,25 @@ class Ordering:
         replica should stand itself."""
         return False
 
-    def may_rest(self, missing: Collection[ReplicaId] = ()) -> bool:
+    def may_quiesce(self, missing: Collection[ReplicaId] = ()) -> bool:
         """Whether the group needs no ticks now. On a leader: every member has the whole log, knows that, and
-        rests; so does a quorum if some are ``missing``, whose nodes are down."""
+        is quiesced; so does a quorum if some are ``missing``, whose nodes are down."""
         return False
 
-    def is_at_rest(self, member: ReplicaId) -> bool:
-        """On a leader: whether the member has the whole log and rests, as far as this leader knows."""
+    def is_quiesced(self, member: ReplicaId) -> bool:
+        """On a leader: whether the member has the whole log and is quiesced, as far as this leader knows."""
         return False
 
     def greet(self, member: ReplicaId) -> None:
-        """On a leader at rest: sends a heartbeat now to a member that may not know this leader."""
+        """On a quiesced leader: sends a heartbeat now to a member that may not know this leader."""
         return
 
     def leader_silent(self) -> None:
         """Counts as if no heartbeat had come for ``election_ticks``, since the leader's node is silent. Does
-        nothing unless the group rests."""
+        nothing unless the group is quiesced."""
         return
 
     def leader_returned(self) -> bool:
         """Ends :meth:`leader_silent`, since the leader's node gives signs of life again. Returns whether this
-        replica still follows that leader, and rests again."""
+        replica still follows that leader, and is quiesced again."""
         return False

@@ -1,4 +1,4 @@
-"""What a leader knows about a member of its group, and how much it may send it."""
+"""A leader's view of one member of its group, with the flow control for it."""
 
 from __future__ import annotations
 
@@ -26,8 +26,22 @@ class Progress:
     """
 
     __slots__ = (
-        "active", "asked_to_rest_at", "check_window", "context", "heartbeat_match", "id", "match", "next",
-        "pending", "probe_bytes", "rests_at", "state", "waiting", "wants_commit", "window", "window_bytes",
+        "active",
+        "check_window",
+        "context",
+        "heartbeat_match",
+        "id",
+        "match",
+        "next",
+        "offered_at",
+        "pending",
+        "probe_bytes",
+        "quiesced_at",
+        "state",
+        "waiting",
+        "wants_commit",
+        "window",
+        "window_bytes",
     )
 
     def __init__(self, replica: ReplicaId, next_index: Index, active: bool) -> None:
@@ -52,10 +66,10 @@ class Progress:
         """The last entry covered by the snapshot that is being sent; 0 if none is."""
         self.heartbeat_match = Index(0)
         """``match`` at the last heartbeat."""
-        self.rests_at = Index(0)
-        """The last entry of the log with which the member has said that it rests; 0: it has not."""
-        self.asked_to_rest_at = Index(0)
-        """The last entry of the log with which the member was asked whether it rests."""
+        self.quiesced_at = Index(0)
+        """The last entry of the log with which the member has said that it is quiesced; 0: it has not."""
+        self.offered_at = Index(0)
+        """The last entry of the log with which the member was last asked to quiesce."""
         self.window: list[tuple[int, int]] = []
         self.window_bytes = 0
 

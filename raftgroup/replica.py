@@ -45,7 +45,7 @@ from quorate.raftgroup.ordering import (
     take_output,
 )
 from quorate.raftgroup.progress import ProgressState
-from quorate.raftgroup.resting import may_follower_rest, may_leader_rest
+from quorate.raftgroup.quiescence import may_follower_quiesce, may_leader_quiesce
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import (
     NOBODY,
@@ -162,7 +162,7 @@ class Replica(Ordering):
 
     def leader_silent(self) -> None:
         s = self._state
-        if may_follower_rest(s):
+        if may_follower_quiesce(s):
             s.elapsed = s.config.election_ticks
 
     def leader_returned(self) -> bool:
@@ -170,20 +170,20 @@ class Replica(Ordering):
         if s.role != Role.FOLLOWER or hears_leader(s):
             return False
         elapsed, s.elapsed = s.elapsed, 0
-        if may_follower_rest(s):
+        if may_follower_quiesce(s):
             return True
         s.elapsed = elapsed
         return False
 
-    def may_rest(self, missing: Collection[ReplicaId] = ()) -> bool:
+    def may_quiesce(self, missing: Collection[ReplicaId] = ()) -> bool:
         s = self._state
         if s.role == Role.LEADER:
-            return may_leader_rest(s, missing)
-        return may_follower_rest(s) and s.applied == s.commit
+            return may_leader_quiesce(s, missing)
+        return may_follower_quiesce(s) and s.applied == s.commit
 
-    def is_at_rest(self, member: ReplicaId) -> bool:
+    def is_quiesced(self, member: ReplicaId) -> bool:
         p = self._state.progress.get(member)
-        return p is not None and p.rests_at == self._state.log.last
+        return p is not None and p.quiesced_at == self._state.log.last
 
     def unreachable(self, replica: ReplicaId) -> None:
         lost_messages(self._state, replica)

@@ -6,7 +6,7 @@ The parts are modules of functions on a :class:`State`: ``election``, ``leading`
 
 from __future__ import annotations
 
-from quorate.raftgroup.ordering import CommonOptions, random_timeout
+from quorate.raftgroup.ordering import CommonState, random_timeout
 from quorate.raftgroup.progress import Progress
 from quorate.raftgroup.types import (
     NOBODY,
@@ -23,13 +23,13 @@ from quorate.raftgroup.types import (
 )
 
 
-class State(CommonOptions):
+class State(CommonState):
     """Everything that a Raft replica knows. Only its ``Replica`` refers to it."""
 
     __slots__ = (
         "acknowledge", "candidacy", "failures", "heartbeat_elapsed", "incoming", "is_ahead", "last_change",
         "may_need_snapshot", "members_told", "outgoing", "own", "own_first", "peers", "pending_membership",
-        "prevotes", "progress", "quick_prevotes", "rest_offer", "transfer_term", "votes",
+        "prevotes", "progress", "quick_prevotes", "quiesce_offer", "transfer_term", "votes",
     )
 
     def __init__(
@@ -63,8 +63,8 @@ class State(CommonOptions):
         self.acknowledge = Index(0)
         """The index that the next Ready acknowledges to the leader; 0: none."""
 
-        self.rest_offer = Index(0)
-        """The last entry of the log with which the leader lets this replica rest; 0: it must not."""
+        self.quiesce_offer = Index(0)
+        """The last entry of the log with which the leader lets this replica quiesce; 0: it must not."""
 
         # Leading.
         self.heartbeat_elapsed = 0
@@ -105,7 +105,7 @@ def become_follower(s: State, term: Term, leader: ReplicaId) -> None:
     s.role = Role.FOLLOWER
     s.leader = leader
     s.is_ahead = s.is_ahead and leader == NOBODY
-    s.rest_offer = Index(0)
+    s.quiesce_offer = Index(0)
     s.candidacy = Term(0)
     s.elapsed = 0
     s.timeout = random_timeout(s)

@@ -19,7 +19,7 @@ class InvariantViolation(BaseException):
 
 
 class EntryKind:
-    """What an entry's data means. Never renumber."""
+    """The meaning of an entry's data. Never renumber."""
 
     NORMAL: Final = 0
     """Opaque to this package."""
@@ -93,8 +93,8 @@ class Message:
     HEARTBEAT                               capped    ``context``: the newest ReadIndex round, 0 if none;
                                                       ``clock``; ``reject``: no reply is needed; ``hint``:
                                                       the leader's last entry if the member has everything
-                                                      and may rest, else 0
-    HEARTBEAT_REPLY                         own       ``context`` echoed; ``hint`` echoed if the member rests
+                                                      and may quiesce, else 0
+    HEARTBEAT_REPLY                         own       ``context`` echoed; ``hint`` echoed if it is quiesced
     SNAPSHOT         last        its term             ``context``: the transfer's number; the host sends
                                                       it with each part of a snapshot
     ===============  ==========  =========  ========  ====================================================
@@ -159,8 +159,8 @@ class ReadState(NamedTuple):
 
 
 class Ready:
-    """What the host must do for a replica, in this order. The replica then counts ``entries`` as written,
-    though not synced, and ``committed`` as being applied."""
+    """The work that the host must do for a replica, in this order. The replica then counts ``entries`` as
+    written, though not synced, and ``committed`` as being applied."""
 
     __slots__ = ("committed", "entries", "hard_state", "lost_reads", "messages", "messages_after_sync",
                  "reads")
@@ -235,7 +235,7 @@ class Config:
     commit_trail_max: int = 64
     """The saved commit index may trail by so many entries. To save it with each one costs a row."""
     rests: bool = False
-    """Whether the group may rest, see ``resting.py``. The host must watch the leader's host then."""
+    """Whether the group may quiesce, see ``quiescence.py``. The host must watch the leader's host then."""
 
 
 class ReplicaStatus(NamedTuple):

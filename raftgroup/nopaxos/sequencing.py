@@ -23,7 +23,7 @@ def propose(s: State, data: bytes, kind: int) -> Index | None:
     if s.uncommitted_bytes >= s.config.uncommitted_bytes_max:
         return None
     if kind == EntryKind.MEMBERSHIP:
-        if s.applied < lead.first:  # The log may have a former leader's change.
+        if s.applied < lead.first:  # The log may have a previous leader's change.
             return None
         lead.is_sealed = True
     ticket = Index(lead.next_ticket)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.raftgroup.log import ENTRY_BYTES
-from quorate.raftgroup.ordering import CommonOptions, random_timeout
+from quorate.raftgroup.ordering import CommonState, random_timeout
 from quorate.raftgroup.types import (
     NOBODY,
     Config,
@@ -27,7 +27,7 @@ from quorate.raftgroup.types import (
 
 UNKNOWN: Final = -1
 BYTES_A_TICK: Final = 16 << 10
-"""What a busy link still carries for a group."""
+"""The rate that a busy link still carries for a group."""
 
 
 class Report(NamedTuple):
@@ -75,7 +75,7 @@ class Member:
 
 
 class Leading:
-    """What the leader of a view knows."""
+    """The state of a view's leader."""
 
     __slots__ = (
         "asked", "attempt", "echo_slot", "echo_ticket", "firm", "first", "gap_ticks", "has_lost", "is_sealed",
@@ -118,7 +118,7 @@ class Leading:
         self.gap_ticks = 0
 
 
-class State(CommonOptions):
+class State(CommonState):
     """Everything that a replica knows. ``term`` is its view, and ``vote`` that view's leader."""
 
     __slots__ = (
@@ -164,7 +164,7 @@ class State(CommonOptions):
         self.trusted = NOBODY
         """The leader or candidate that ``elapsed`` waits for."""
         self.agreed: dict[ReplicaId, bool] = {}
-        """Those that suspect the leader, too."""
+        """The members that suspect the leader, too."""
         self.newest = Term(0)
         """The highest view that one of them is in."""
         self.hurry = 0

@@ -9,7 +9,7 @@
 - ``registration.py``: tells group 0 what this node is
 - ``presence.py``: which peers are there
 - ``quiescence.py``, ``ticks.py``: groups that have nothing to do, and a node that sleeps
-- ``elections.py``, ``greetings.py``, ``throttle.py``: many groups that need a leader at once, or greet a node
+- ``elections.py``, ``throttle.py``: many groups that need a leader at once, or greet a node
 - ``flushes.py``: writes the state of groups to the store
 - ``caches.py``: keeps the caches of all groups within one limit
 

@@ -21,7 +21,7 @@ from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendReq
 
 
 class Jobs:
-    """What leaders do in the background. The jobs themselves are in ``shards/engine/jobs``."""
+    """The background jobs of a node. Their code is in ``shards/engine/jobs``."""
 
     def __init__(
         self, context: NodeContext, send: SendRequest, *, snapshots: Snapshots, answer_status: Answer,

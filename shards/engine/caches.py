@@ -4,7 +4,7 @@ Groups add what they cache to a shared :class:`CacheBudget`. When it is exceeded
 trimmed, so a group that needs little keeps what it has. Busy groups take turns this way, and no round frees
 much at once.
 
-Replicas also keep recent log entries. Those of groups at rest keep none, and the others share a limit.
+Replicas also keep recent log entries. Quiesced groups keep none, and the others share a limit.
 """
 
 from __future__ import annotations

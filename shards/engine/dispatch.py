@@ -213,7 +213,7 @@ class Dispatch:
         if envelope and _is_number(envelope[0]) and envelope[0] >= shard_map.version:
             self._outbox.client(connection, encode_control(FrameKind.MAP, items))
             return
-        # A node that has left may still be known as the leader of a group that rests.
+        # A node that has left may still be known as the leader of a quiesced group.
         leaders = {
             group: node for group, node in self._forwarding.leaders.items() if node in shard_map.nodes
         }

@@ -1,4 +1,4 @@
-"""Elections in turns. After a start, or when a node is lost, thousands of groups need a leader at once.
+"""Throttles elections. After a start, or when a node is lost, thousands of groups need a leader at once.
 
 If all of them stood for election together, a round would take longer than a leader may be silent. Most new
 leaders would be given up again, and the elections would never end. So a node has some elections under way,
@@ -7,8 +7,8 @@ get no ticks and cost nothing, but their replicas vote. The work for each group 
 many there are and however slow the nodes are.
 
 For each group one node stands: the first of its placement that is up. A node that has more of the log than
-this candidate stands as well, and so do all if no group gets a leader for some time. A few groups need no
-turns: they have the usual timeouts.
+this candidate stands as well, and so do all if no group gets a leader for some time. A few groups are not
+throttled: they have the usual timeouts.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.throttle import Turns
+from quorate.shards.engine.throttle import Throttle
 from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 FEW: Final = 16
-"""So many groups without a leader need no turns."""
+"""Up to so many groups without a leader are not throttled."""
 CHECK_TIMEOUTS: Final = 4
 """If no group gets a leader in so many election timeouts, other ones have their turn."""
 PREFERRED_MS: Final = 1500
@@ -43,7 +43,7 @@ class Elections:
         """Groups for which this node will stand."""
         self._others: dict[GroupId, GroupDriver] = {}
         """Groups for which another node stands."""
-        self._turns: Final = Turns()
+        self._throttle: Final = Throttle()
         """Groups for which this node stands now."""
         self._helps = False
         """Whether this node stands for the groups of other nodes as well."""
@@ -59,7 +59,7 @@ class Elections:
     @property
     def is_idle(self) -> bool:
         """Whether no group waits."""
-        return not (self._turns.running or self._mine or self._others)
+        return not (self._throttle.running or self._mine or self._others)
 
     @property
     def are_waiting(self) -> bool:
@@ -77,22 +77,22 @@ class Elections:
         self._is_sorted = False
 
     def add(self, driver: GroupDriver) -> None:
-        """Lets a group at rest wait, without waking it: its leader's node is silent, perhaps just slow."""
+        """Lets a quiesced group wait, without waking it: its leader's node is silent, perhaps just slow."""
         self._sort(driver)
 
     def closed(self, group: GroupId) -> None:
         """The group has no replica here any more, or its leader is back."""
         self._mine.pop(group, None)
         self._others.pop(group, None)
-        self._turns.running.pop(group, None)
+        self._throttle.running.pop(group, None)
 
     def tick(self, now_ms: int, ticks: int) -> None:
-        """Chooses the groups that wait. Call it before groups begin to rest, and before the ticks, which
+        """Chooses the groups that wait. Call it before groups quiesce, and before the ticks, which
         waiting groups do not get."""
         if self._quiet_ticks:
             self._quiet_ticks = max(0, self._quiet_ticks - ticks)
             self._is_sorted = self._is_sorted and self._quiet_ticks > 0
-        running = self._turns.running
+        running = self._throttle.running
         mine, others = self._mine, self._others
         leaderless: list[GroupDriver] = []
         for group, driver in self._groups.awake.items():  # What changes a group wakes it.
@@ -107,7 +107,7 @@ class Elections:
             return
         for driver in leaderless:
             del self._groups.awake[driver.group]
-            driver.rest(now_ms)
+            driver.quiesce(now_ms)
             self._sort(driver)
         if not self._is_sorted:
             self._sort_again()
@@ -146,31 +146,35 @@ class Elections:
             return False
         voters = driver.replica.membership.incoming
         nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
-        up = [node for node in nodes if node in self._present]
-        if not up or up[0] == nodes[0]:
+        present = [node for node in nodes if node in self._present]
+        if not present or present[0] == nodes[0]:
             return self._node in nodes[:1]
         # The groups of a lost node are shared among the others.
-        return up[driver.group // len(nodes) % len(up)] == self._node
+        return present[driver.group // len(nodes) % len(present)] == self._node
 
     def _check(self) -> None:
         """Lets other groups have their turn if there is no progress."""
-        stuck = [turn.driver for turn in self._turns.running.values() if not turn.driver.replica.has_leader]
+        stuck = [
+            ticket.driver
+            for ticket in self._throttle.running.values()
+            if not ticket.driver.replica.has_leader
+        ]
         left = len(self._mine) + len(self._others) + len(stuck)
         if self._left and left >= self._left:
             self._helps = True
             for driver in stuck:
-                del self._turns.running[driver.group]
+                del self._throttle.running[driver.group]
                 self._mine[driver.group] = driver
         self._left = left
         self._ticks = 0
 
     def round(self, now_ms: int) -> None:
         """Begins the next elections if others are over."""
-        free = self._turns.free(now_ms)
+        free = self._throttle.free(now_ms)
         waiting = self._others if self._helps and not self._mine else self._mine
         for group in list(islice(waiting, free)):
             driver = waiting.pop(group)
             if self._groups.all.get(group) is driver and not driver.replica.has_leader:
-                self._turns.begin(now_ms, driver)
+                self._throttle.begin(now_ms, driver)
                 driver.replica.campaign(repeats=False)
                 self._groups.touch(driver)

@@ -46,7 +46,7 @@ from quorate.shards.engine.access.audit import Audit, Caller, NoAudit
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
 from quorate.shards.engine.flushes import Flushes
-from quorate.shards.engine.jobs.hash_scheduler import HashTurns
+from quorate.shards.engine.jobs.hash_scheduler import HashScheduler
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.peer_changes import PeerChanges
 from quorate.shards.engine.peer_sections import PeerSections
@@ -156,7 +156,7 @@ class Engine:
             context, awaited=self.snapshots.awaited, writer=self.writer, now_ms=now_ms
         )
         self._caches: Final = Caches(context, budget=self._replicas.budget, write=self._flushes.write_now)
-        self._hashes: Final = HashTurns(settings.compare_bytes_a_second)
+        self._hashes: Final = HashScheduler(settings.compare_bytes_a_second)
 
         # Requests, and the parts that send and serve them.
         partitions = KnownPartitions(context)
@@ -206,10 +206,11 @@ class Engine:
         if self.cluster is not None:
             self._state_changed(self._clock.monotonic_ms())
 
-    def form(self, founding: Founding) -> None:
-        """Creates this node's replica of group 0 when the cluster is founded. Does nothing if it exists."""
-        self._registration.form(founding)
-        self._replicas.form(founding)
+    def form(self, initial: Founding) -> None:
+        """Creates this node's replica of group 0 when the cluster is bootstrapped. Does nothing if it
+        exists."""
+        self._registration.form(initial)
+        self._replicas.form(initial)
 
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
         """Tells group 0 this node's present addresses and labels. None: the labels stay as they are."""
@@ -596,7 +597,7 @@ class Engine:
         if self._ticks.are_new:
             drivers = self.local_groups.awake.values()
             self._ticks.plan_sleep(
-                rests=not self.watches.streams and self._elections.is_idle and _are_idle(now_ms, drivers),
+                is_idle=not self.watches.streams and self._elections.is_idle and _are_idle(now_ms, drivers),
                 leads=any(driver.leads for driver in drivers),
             )
         elif self._ticks.is_sleeping and not _are_idle(now_ms, active.values()):

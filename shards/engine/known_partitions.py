@@ -1,4 +1,4 @@
-"""What a node knows of the cluster when it checks requests: partitions, quotas, and its own disk."""
+"""The facts by which a node checks requests: partitions, quotas, and its own disk."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ class KnownPartitions:
         self._followed: ClusterState | None = None
         """The state that the table follows."""
         self._settings: Mapping[str, Any] = {}
-        """Those of the last request. They stay the same object until the cluster's state changes."""
+        """The settings at the last request. They stay the same object until the cluster's state changes."""
         self._quotas: dict[str, Any] = {}
-        """Those by which it is known which namespaces have reached their quota."""
+        """The settings from which the table's quota refusals were computed."""
         self._members: Mapping[NodeId, Member] = {}
-        """Those by which it is known which machines of users all nodes have."""
+        """The members from which the table's list of users' state machines was computed."""
 
     def present(self) -> PartitionTable:
         """The present table, with salt and level once the cluster has formed."""

@@ -1,23 +1,65 @@
-"""What the groups of a node do when other nodes come, go, fall silent or speak again."""
+"""Tells the groups of a node when a peer connects, disconnects, falls silent or speaks again."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
 from quorate.shards.engine.elections import Elections
-from quorate.shards.engine.greetings import Greetings
 from quorate.shards.engine.presence import Presence
-from quorate.shards.engine.quiescence import Resting
+from quorate.shards.engine.quiescence import Quiescence
+from quorate.shards.engine.throttle import Throttle
 from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
+from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.telemetry.journal import Journal
 
 _LOST: Final = encode_answer(Code.LOST, 0)
+
+
+class Greetings:
+    """Lets quiesced groups tell a node that has returned who leads them.
+
+    After a restart a node knows no leaders. If thousands of groups woke together, their heartbeats would
+    arrive faster than it can answer them. So they are throttled.
+    """
+
+    def __init__(self, groups: Groups, wake: Callable[[int, GroupDriver], None]) -> None:
+        self._groups: Final = groups
+        self._wake: Final = wake
+        self._waiting: Final[dict[tuple[GroupId, NodeId], None]] = {}
+        self._throttle: Final = Throttle()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is left to do."""
+        return not self._waiting and not self._throttle.running
+
+    def add(self, group: GroupId, node: NodeId) -> None:
+        """Lets the group greet the node soon."""
+        self._waiting[group, node] = None
+
+    def closed(self, group: GroupId) -> None:
+        """The group has no replica here any more."""
+        self._throttle.running.pop(group, None)
+
+    def round(self, now_ms: int) -> None:
+        """Sends the next greetings if others were answered."""
+        free = self._throttle.free(now_ms)
+        for group, node in list(islice(self._waiting, free)):
+            del self._waiting[group, node]
+            driver = self._groups.all.get(group)
+            if driver is not None and driver.leads:
+                self._wake(now_ms, driver)
+                driver.leadership.greet(node)
+                self._groups.touch(driver)
+                self._throttle.begin(now_ms, driver, node)
 
 
 class PeerChanges:
@@ -30,7 +72,7 @@ class PeerChanges:
         self._outbox: Final = context.outbox
         self._journal: Final = journal
         self.presence: Final = Presence(context)
-        self.quiescence: Final = Resting(context, self.presence.present)
+        self.quiescence: Final = Quiescence(context, self.presence.present)
         self.elections: Final = Elections(context, self.presence.present)
         self.greetings: Final = Greetings(context.groups, self.quiescence.wake)
 

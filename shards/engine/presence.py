@@ -1,4 +1,4 @@
-"""Which peers are there: nodes watch one another, so that groups at rest need not.
+"""Tracks which peers are alive. Nodes watch one another, so that quiesced groups need not.
 
 Each node tells its peers several times a second that it lives, whatever its groups do. When a peer's
 connection is lost, when it has restarted, or when it is silent for an election timeout, the groups that it
@@ -16,7 +16,7 @@ from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import SectionKind, section
 
 SIGN_OF_LIFE: Final = section(SectionKind.HEARTBEATS, b"")
-"""Heartbeats of no group. Nodes of releases that do not know rest ignore it."""
+"""Heartbeats of no group. Releases without quiescence ignore it."""
 
 
 class Presence:

@@ -1,10 +1,10 @@
-"""Groups at rest: which groups of a node get ticks, and which need none.
+"""Decides which groups of a node get ticks, and which are quiesced.
 
-A group whose replicas all have the same log rests, see ``raftgroup/resting.py``. It gets no ticks and
+A group whose replicas all have the same log quiesces, see ``raftgroup/quiescence.py``. It gets no ticks and
 exchanges no heartbeats. Any message, request or deadline wakes it.
 
-Nodes watch one another instead, see ``presence.py``. A group may rest without the replicas on a lost node, if
-a quorum rests; it wakes when that node returns.
+Nodes watch one another instead, see ``presence.py``. A group may quiesce without the replicas on a lost node,
+if the others are a quorum. It wakes when that node returns.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 KEPT_MS: Final = 30_000
-"""A group at rest keeps its state in memory for this time after it was used."""
+"""A quiesced group keeps its state in memory for this time after it was used."""
 RELEASED_A_TICK: Final = 1000
 """Groups that one tick looks at, at most."""
 
 
-class Resting:
-    """Lets the groups of a node rest, and wakes them."""
+class Quiescence:
+    """Quiesces the groups of a node, and wakes them."""
 
     def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
         """``present``: this node and the peers that are there, as they come and go."""
@@ -32,9 +32,9 @@ class Resting:
         self._present: Final = present
         self._tick_ms: Final = context.settings.tick_ms
         self._due: list[tuple[int, GroupId]] = []
-        """When groups at rest have a timer or lease that may expire."""
+        """When quiesced groups have a timer or lease that may expire."""
         self._used: deque[tuple[int, GroupDriver]] = deque()
-        """Groups at rest whose state is still in memory, and since when they rest."""
+        """Quiesced groups whose state is still in memory, with the time at which each quiesced."""
 
     def wake(self, now_ms: int, driver: GroupDriver) -> None:
         """Gives a group ticks again."""
@@ -42,26 +42,26 @@ class Resting:
         self._groups.awake[driver.group] = driver
 
     def settle(self, now_ms: int) -> None:
-        """Lets those groups rest that may. Call it before the ticks, which make leaders send heartbeats."""
-        resting = [
+        """Quiesces the idle groups. Call it before the ticks, which make leaders send heartbeats."""
+        idle = [
             driver for driver in self._groups.awake.values()
-            if driver.may_rest(self._present) and driver.is_idle(now_ms)
+            if driver.may_quiesce(self._present) and driver.is_idle(now_ms)
         ]
-        for driver in resting:
+        for driver in idle:
             del self._groups.awake[driver.group]
-            driver.rest(now_ms)
+            driver.quiesce(now_ms)
             driver.note_time(now_ms)
             self._wake_later(now_ms, driver)
             if driver.applying.opened is not None:
                 self._used.append((now_ms, driver))
 
     def release(self, now_ms: int) -> None:
-        """Removes the states of groups from memory that have rested for some time, or that have served nobody
+        """Frees the state of groups that have been quiesced for some time, or that have applied nothing
         yet. The store must have everything that is written."""
         used = self._used
         for _ in range(min(len(used), RELEASED_A_TICK)):
             since_ms, driver = used.popleft()
-            if not driver.is_resting or driver.rests_since_ms != since_ms:
+            if not driver.is_resting or driver.quiesced_since_ms != since_ms:
                 continue
             if driver.applying.applied_bytes and now_ms < since_ms + KEPT_MS:
                 used.append((since_ms, driver))
@@ -81,7 +81,7 @@ class Resting:
             heapq.heappush(self._due, (due_ms, driver.group))
 
     def take_due(self, now_ms: int) -> list[GroupDriver]:
-        """Returns the groups at rest that have a timer or lease to expire."""
+        """Returns the quiesced groups that have a timer or lease to expire."""
         found: list[GroupDriver] = []
         while self._due and self._due[0][0] <= now_ms:
             at_ms, group = heapq.heappop(self._due)

@@ -1,4 +1,4 @@
-"""Tells group 0 what this node is: its addresses, labels and machines. At first it founds the cluster."""
+"""Tells group 0 what this node is: its addresses, labels and machines. At first it bootstraps the cluster."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.surroundings import RandomSource
 from quorate.shards.replica.system.node_labels import Labels, whole_labels
 from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
-from quorate.shards.replica.system.records import found_record, member_record, node_record
+from quorate.shards.replica.system.records import bootstrap_record, member_record, node_record
 from quorate.shards.replica.system.state import NodeState
 
 REGISTER_RETRY_TICKS: Final = 10
 """Interval at which this node proposes its records for group 0 until they are applied."""
-FOUND_RETRY_TICKS: Final = 2
-"""The same for the record that founds the cluster, since everything else waits for it."""
-FOUND_PATIENCE_TICKS: Final = 100
-"""The first leader of group 0 waits for so long until it knows the feature levels of every founder. Then it
-founds the cluster with the lowest level, which ``quorate cluster upgrade`` can raise."""
+BOOTSTRAP_RETRY_TICKS: Final = 2
+"""The same for the record that bootstraps the cluster, since everything else waits for it."""
+BOOTSTRAP_PATIENCE_TICKS: Final = 100
+"""The first leader of group 0 waits for so long until it knows the feature levels of all initial members.
+Then it bootstraps the cluster with the lowest level, which ``quorate cluster upgrade`` can raise."""
 
 
 class Registration:
@@ -34,18 +34,18 @@ class Registration:
         self._settings: Final = context.settings
         self._random: Final = random
         self._send_request: Final = send_request
-        self._founding: Founding | None = None
-        """What the founders agreed on, if this process knows it."""
+        self._initial: Founding | None = None
+        """The agreement of the initial members, if this process knows it."""
         self._own: NodeInfo | None = None
         self._labels: tuple[tuple[str, str], ...] | None = None
         self._ticks = 0
         """Ticks since this node last compared group 0's state with its own records."""
-        self._founding_ticks = 0
-        """Ticks since this node leads group 0 of a cluster that is not founded yet."""
+        self._bootstrap_ticks = 0
+        """Ticks since this node leads group 0 of a cluster that has not formed yet."""
 
-    def form(self, founding: Founding) -> None:
-        """Takes the founders' agreement, which this node logs if it is the first leader of group 0."""
-        self._founding = founding
+    def form(self, initial: Founding) -> None:
+        """Takes the initial members' agreement, which this node logs if it is the first leader of group 0."""
+        self._initial = initial
 
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
         """Takes this node's present addresses and labels. None: the labels stay as they are."""
@@ -68,43 +68,43 @@ class Registration:
     def tick(self, ticks: int) -> None:
         """Proposes the records that group 0 lacks, now and then."""
         self._ticks += ticks
-        is_founded = self._cluster.state is not None
-        if self._ticks >= (REGISTER_RETRY_TICKS if is_founded else FOUND_RETRY_TICKS):
+        has_formed = self._cluster.state is not None
+        if self._ticks >= (REGISTER_RETRY_TICKS if has_formed else BOOTSTRAP_RETRY_TICKS):
             self._ticks = 0
-            if is_founded:
+            if has_formed:
                 self._tell()
             else:
-                self._found()
+                self._bootstrap()
 
-    def _found(self) -> None:
-        """Proposes the record that founds the cluster, if this node leads group 0."""
-        founding = self._founding
-        if founding is not None and self._groups[SYSTEM_GROUP].leads:
-            self._founding_ticks += FOUND_RETRY_TICKS
-            if founding.level != LEVEL_UNKNOWN or self._founding_ticks > FOUND_PATIENCE_TICKS:
-                self._log(self._founding_record(founding))
+    def _bootstrap(self) -> None:
+        """Proposes the record that bootstraps the cluster, if this node leads group 0."""
+        initial = self._initial
+        if initial is not None and self._groups[SYSTEM_GROUP].leads:
+            self._bootstrap_ticks += BOOTSTRAP_RETRY_TICKS
+            if initial.level != LEVEL_UNKNOWN or self._bootstrap_ticks > BOOTSTRAP_PATIENCE_TICKS:
+                self._log(self._bootstrap_record(initial))
 
-    def _founding_record(self, founding: Founding) -> bytes:
+    def _bootstrap_record(self, initial: Founding) -> bytes:
         cluster_id = self._settings.cluster_id or self._random.randbytes(16)
         salt = self._settings.salt or self._random.randbytes(16)
-        return found_record(
-            cluster_id, salt, founding.groups, founding.replicas, list(founding.nodes),
-            together=founding.together, level=max(founding.level, LEVEL_MIN), ordering=founding.ordering,
+        return bootstrap_record(
+            cluster_id, salt, initial.groups, initial.replicas, list(initial.nodes),
+            together=initial.together, level=max(initial.level, LEVEL_MIN), ordering=initial.ordering,
         )
 
     def _tell(self) -> None:
         """Proposes this node's addresses and labels, if group 0 has others."""
-        state, founding, here = self._cluster.state, self._founding, self._node
+        state, initial, own_id = self._cluster.state, self._initial, self._node
         if state is None:
             return
-        mine, known = self._own, state.shard_map.nodes.get(here)
-        if mine is None and founding is not None:
-            mine = next(node for node in founding.nodes if node.id == here)
-        if mine is None or known is None or known.name != mine.name:
+        mine, listed = self._own, state.shard_map.nodes.get(own_id)
+        if mine is None and initial is not None:
+            mine = next(node for node in initial.nodes if node.id == own_id)
+        if mine is None or listed is None or listed.name != mine.name:
             return  # The cluster has removed this node, or given its name to another.
-        if known != mine:
+        if listed != mine:
             self._log(node_record(mine))
-        member = state.members[here]
+        member = state.members[own_id]
         labels = self._labelled(member.labels if self._labels is None else self._labels)
         if labels != member.labels and state.level >= LEVEL_OF_CHANGES:
             self._log(member_record(member, member._replace(labels=labels)))

@@ -20,7 +20,7 @@ from quorate.raftgroup.types import Config, ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS
 from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.timers import TimerTurns
+from quorate.shards.replica.group.timers import TimerScheduler
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, Store, StoredReplica
 from quorate.shards.replica.interfaces.surroundings import Clock, RandomSource
 from quorate.shards.replica.system.orderings import open_replica
@@ -29,7 +29,7 @@ from quorate.shards.storage.store.store_writer import StoreWriter
 
 _LIMITS: Final = ApplierLimits()
 _SYSTEM_LIMITS: Final = ApplierLimits(rows_a_command_max=SLOTS + 1000)
-"""The record that founds a cluster writes a row for each group. Each group has a slot."""
+"""The record that bootstraps a cluster writes a row for each group. Each group has a slot."""
 CREATED_A_ROUND: Final = 16
 """Replicas that a round creates, at most. The node has to be heard between rounds."""
 
@@ -52,7 +52,7 @@ class Replicas:
         self._writer: Final = writer
         self._clock: Final = clock
         self._random: Final = random
-        self.timers: Final = TimerTurns()
+        self.timers: Final = TimerScheduler()
         self.levels: Final = Levels(LEVEL_MIN, LEVEL_MIN, level_raised)
         self._opened: Final = opened
         self._closed: Final = closed
@@ -78,12 +78,13 @@ class Replicas:
                 self.placement.refresh(driver.applier)
         return replicas
 
-    def form(self, founding: Founding) -> None:
-        """Creates this node's replica of group 0 when the cluster is founded. Does nothing if it exists."""
-        stored = self.placement.form(founding)
+    def form(self, initial: Founding) -> None:
+        """Creates this node's replica of group 0 when the cluster is bootstrapped. Does nothing if it
+        exists."""
+        stored = self.placement.form(initial)
         if SYSTEM_GROUP not in self._groups:
             driver = self._create([MissingReplica(stored, [], False)])[0]
-            if self.placement.node == founding.nodes[0].id:
+            if self.placement.node == initial.nodes[0].id:
                 driver.preferred_until_ms = self._clock.monotonic_ms() + PREFERRED_MS
         self._update_nodes()
 
@@ -159,7 +160,7 @@ class Replicas:
             created.append(driver)
         if self._writer.write(batch, []):
             for driver in created:
-                driver.applying.release()  # Most of a new cluster's groups rest at first.
+                driver.applying.release()  # Most of a new cluster's groups are idle at first.
         return created
 
     def state_changed(self, now_ms: int) -> None:
@@ -220,7 +221,7 @@ class Replicas:
         self._writer.sync_last()
 
     def tick(self, now_ms: int) -> None:
-        """Creates replicas that had to wait until the store took the destruction of the group's former one.
+        """Creates replicas that had to wait until the store took the destruction of their predecessors.
         """
         if self._destroying:
             written = self._writer.written

@@ -1,7 +1,7 @@
-"""Turns: if thousands of groups need something from other nodes, some have their turn at a time.
+"""Limits how many groups hold an election, or greet a node, at the same time.
 
-The next group has its turn when another one is done. The time that this takes decides how many have it
-together. So rounds stay short even on slow nodes, which must hear one another between them.
+A group gets a ticket when another one returns its own. The limit doubles while groups are served quickly, and
+halves when they are not. So rounds stay short even on slow nodes, which must hear one another between them.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.replica.group.group_driver import GroupDriver
 
-TOGETHER_AT_FIRST: Final = 16
-TOGETHER_MIN: Final = 16
-TOGETHER_MAX: Final = 256
-"""Groups that have their turn together, at most."""
+LIMIT_AT_FIRST: Final = 16
+LIMIT_MIN: Final = 16
+LIMIT_MAX: Final = 256
+"""Tickets in use at a time."""
 SLOW_MS: Final = 300
-"""If a group needs longer, fewer have their turn together. An election takes about eight rounds, so these
+"""If a group needs longer, the limit halves. An election takes about eight rounds, so these
 stay far below the time in which a node must be heard."""
-REST_MS: Final = 500
-"""A turn ends when the group rests, or so long after the group got what it needs."""
+LINGER_MS: Final = 500
+"""A group returns its ticket when it quiesces, or so long after it was served."""
 
 
-class Turn:
-    """One group's turn."""
+class Ticket:
+    """One group's place within the limit."""
 
     __slots__ = ("began_ms", "driver", "node", "served_ms")
 
@@ -43,48 +43,49 @@ class Turn:
         return driver.applied_inherited
 
 
-class Turns:
-    """The groups that have their turn."""
+class Throttle:
+    """The groups that hold a ticket."""
 
-    __slots__ = ("_changed_ms", "_together", "running")
+    __slots__ = ("_changed_ms", "_limit", "running")
 
     def __init__(self) -> None:
-        self.running: Final[dict[GroupId, Turn]] = {}
-        self._together = TOGETHER_AT_FIRST
+        self.running: Final[dict[GroupId, Ticket]] = {}
+        self._limit = LIMIT_AT_FIRST
         self._changed_ms = 0
-        """When ``_together`` was last changed."""
+        """When ``_limit`` was last changed."""
 
     def begin(self, now_ms: int, driver: GroupDriver, node: NodeId | None = None) -> None:
-        """The group has its turn."""
-        self.running[driver.group] = Turn(driver, node, now_ms)
+        """Gives the group a ticket."""
+        self.running[driver.group] = Ticket(driver, node, now_ms)
 
     def free(self, now_ms: int) -> int:
-        """Ends the turns that are over. Returns how many other groups may have theirs."""
-        is_full = len(self.running) >= self._together
-        for turn in list(self.running.values()):
-            if self._is_over(now_ms, turn, is_full=is_full):
-                del self.running[turn.driver.group]
-        return max(0, self._together - len(self.running))
+        """Takes back the tickets of groups that are done, and returns how many are free."""
+        is_full = len(self.running) >= self._limit
+        for ticket in list(self.running.values()):
+            if self._is_over(now_ms, ticket, is_full=is_full):
+                del self.running[ticket.driver.group]
+        return max(0, self._limit - len(self.running))
 
-    def _is_over(self, now_ms: int, turn: Turn, *, is_full: bool) -> bool:
-        driver = turn.driver
+    def _is_over(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> bool:
+        driver = ticket.driver
         if not driver.leads:
-            return driver.replica.leader != 0 or turn.node is not None
-        if not turn.served_ms and turn.is_served():
-            turn.served_ms = now_ms
-            self._pace(now_ms, turn, is_full=is_full)
-        if turn.node is not None and now_ms >= turn.began_ms + REST_MS:
+            return driver.replica.leader != 0 or ticket.node is not None
+        if not ticket.served_ms and ticket.is_served():
+            ticket.served_ms = now_ms
+            self._pace(now_ms, ticket, is_full=is_full)
+        if ticket.node is not None and now_ms >= ticket.began_ms + LINGER_MS:
             return True  # The node may be gone again, or needs a snapshot.
-        return driver.is_resting or (turn.served_ms > 0 and now_ms >= turn.served_ms + REST_MS)
+        return driver.is_resting or (ticket.served_ms > 0 and now_ms >= ticket.served_ms + LINGER_MS)
 
-    def _pace(self, now_ms: int, turn: Turn, *, is_full: bool) -> None:
-        """Takes the time that a group needed. Turns that began before the last change tell nothing new."""
-        if turn.began_ms < self._changed_ms:
+    def _pace(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> None:
+        """Adapts the limit to the time that a group needed. Tickets from before the last change tell nothing
+        new."""
+        if ticket.began_ms < self._changed_ms:
             return
-        if now_ms - turn.began_ms > SLOW_MS:
-            self._together = max(self._together // 2, TOGETHER_MIN)
+        if now_ms - ticket.began_ms > SLOW_MS:
+            self._limit = max(self._limit // 2, LIMIT_MIN)
         elif is_full:
-            self._together = min(self._together * 2, TOGETHER_MAX)
+            self._limit = min(self._limit * 2, LIMIT_MAX)
         else:
             return
         self._changed_ms = now_ms

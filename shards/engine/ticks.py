@@ -43,12 +43,13 @@ class Ticks:
         """Counts one tick, after all groups have handled it."""
         self.number += 1
 
-    def plan_sleep(self, *, rests: bool, leads: bool) -> None:
-        """Plans the sleep after the round that handled the last ticks. ``rests``: there is nothing to do but
-        heartbeats. ``leads``: this node sends some; else it wakes up only if expected ones do not come."""
+    def plan_sleep(self, *, is_idle: bool, leads: bool) -> None:
+        """Plans the sleep after the round that handled the last ticks. ``is_idle``: there is nothing to do
+        but heartbeats. ``leads``: this node sends some; else it wakes up only if expected ones do not
+        come."""
         self.are_new = False
         self._skipped = 0
-        if rests:
+        if is_idle:
             passed = self.number % self.heartbeat_ticks
             ticks = self.heartbeat_ticks - 1 - passed if leads else self.heartbeat_ticks + 1
             self._skipped = min(ticks, SLEPT_TICKS_MAX)

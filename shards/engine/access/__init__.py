@@ -1,4 +1,4 @@
-"""Who the clients of a node are, and what they may do.
+"""Identifies the clients of a node, and checks their rights.
 
 - ``standing.py``: whether the cluster serves a caller, and with which rights
 - ``control.py``: checks each request of a client, and ends what a lost right no longer permits

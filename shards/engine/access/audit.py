@@ -1,4 +1,4 @@
-"""What the audit log records: changes by administrators, and requests that a node has refused.
+"""The contents of the audit log: changes by administrators, and requests that a node has refused.
 
 A node that keeps an audit log gives the engine an :class:`Audit` that writes it, see
 ``shards/runtime/process/audit_file.py``.
@@ -37,7 +37,7 @@ UNKNOWN_CALLER: Final = Caller("unknown")
 
 
 class Outcome:
-    """What became of a request."""
+    """The outcome of a request."""
 
     DONE: Final = "done"
     REFUSED: Final = "refused"
@@ -101,7 +101,7 @@ _NOT_GIVEN: Final = ["?"] * 6
 
 
 def target_of(operation: str, arguments: list[Any], node_name: Callable[[int], str]) -> str:
-    """What an administrator's request is about. The arguments need not be valid."""
+    """The target of an administrator's request. The arguments need not be valid."""
     form = TARGETS.get(operation)
     if form is None:
         return ""
@@ -114,7 +114,7 @@ def target_of(operation: str, arguments: list[Any], node_name: Callable[[int], s
 
 
 def _narrowed(namespace: Any, type_: Any, name: Any, is_prefix: Any) -> str:
-    """What a right of a role is for; empty if it is for everything."""
+    """The scope of a role's right; empty if it covers everything."""
     parts = [] if namespace is None else [f"namespace {_shown(namespace)!r}"]
     if type_:
         parts.append(f"type {_shown(type_)}")

@@ -9,23 +9,23 @@ from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 
 
 class Clients:
-    """What a node knows of its clients, by the number of their connection."""
+    """The clients of a node, by the number of their connection."""
 
     __slots__ = ("_name_of", "callers", "sessions")
 
     def __init__(self, name_of: Callable[[int], str]) -> None:
         self._name_of: Final = name_of
         self.callers: Final[dict[int, Caller]] = {}
-        """Who is at the other end."""
+        """The identity of each client."""
         self.sessions: Final[dict[int, bytes]] = {}
         """The session, for each connection that has registered one or keeps it alive."""
 
     def caller(self, connection: int) -> Caller:
-        """Who is at the other end of a connection."""
+        """The identity of a connection's client."""
         return self.callers.get(connection, UNKNOWN_CALLER)
 
     def name_of(self, connection: int) -> str:
-        """What a client calls itself."""
+        """The name that a client has given itself."""
         return self._name_of(connection)
 
     def closed(self, connection: int) -> None:

@@ -186,7 +186,7 @@ class AccessControl:
             self._last_peers = dict(connected_peers)
         if lost or self._withdrawn:
             withdrawn, outbox = self._withdrawn, self._outbox
-            for driver in self._groups.values():  # One may rest while requests wait for its slots.
+            for driver in self._groups.values():  # One may quiesce while requests wait for its slots.
                 driver.intake.withdraw(lambda origin: origin[:2] in withdrawn or origin.node in lost, outbox)
             withdrawn.clear()
 

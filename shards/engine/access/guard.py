@@ -18,7 +18,7 @@ RIGHTS_KEPT_MAX: Final = 4096
 
 
 class Subject(NamedTuple):
-    """What an id stands for."""
+    """The primitive that an id stands for."""
 
     namespace: str
     type: int
@@ -26,7 +26,7 @@ class Subject(NamedTuple):
 
 
 class Guard:
-    """What a connection may do at present.
+    """The present rights of a connection.
 
     There is one for each open connection, and a request that waits keeps it. So a request that goes on later
     is judged by the rights of that moment, and one whose connection is closed is dropped.

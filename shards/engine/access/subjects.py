@@ -70,7 +70,8 @@ class Subjects:
         self._waiting: Final[dict[bytes, list[Waiting]]] = {}
 
     def find(self, id: bytes) -> Subject | None:
-        """What an id stands for, if that is known or the group of the name has a replica here."""
+        """The primitive that an id stands for, if that is known or the group of the name has a replica
+        here."""
         known = self._known.get(id)
         if known is not None:
             return known

@@ -1,4 +1,4 @@
-"""What the cluster should change next, decided by the leader of group 0.
+"""Plans the cluster's next changes, on the leader of group 0.
 
 - ``planner.py``: from the cluster's state and a few observations to the next steps, as a pure function
 - ``rules.py``: the rules for a group's voters, by which ``status`` judges what the planner has not repaired

@@ -21,12 +21,12 @@ from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section
 from quorate.shards.replica.system.state import ClusterState, Setting
 
-REST_MS: Final = 30_000
+IDLE_MS: Final = 30_000
 """Interval between plans while the cluster is as it should be."""
 AWAY_MS: Final = 5000
 """The same while a node is away, which a spare may have to replace."""
 BUSY_MS: Final = 3000
-"""Time after the last change until the balancer rests."""
+"""Time after the last change until the balancer is idle."""
 GROUPS_FOR_ONE_MORE: Final = 250
 """A node with many replicas may receive more at a time: one more for so many."""
 
@@ -57,7 +57,7 @@ class Balancer:
         """The version of the last state for which moves of slots were planned."""
         self._asked = False
         """Whether nodes were asked for reports since the last plan."""
-        self._rests = False
+        self._is_idle = False
         """Whether it plans seldom, until the state changes."""
         self._away: dict[NodeId, int] = {}
         """Since when each node has been away, as far as this leader knows."""
@@ -78,12 +78,12 @@ class Balancer:
         """Takes a node's report. Raises ProtocolError."""
         for group, voters, load in decode_report(payload):
             self._voters[group] = voters
-            former = self._load.get(group)
-            if load or former is not None:
-                self._load[group] = (0 if former is None else former[1], load)
+            previous = self._load.get(group)
+            if load or previous is not None:
+                self._load[group] = (0 if previous is None else previous[1], load)
 
     def observations(self, now_ms: int) -> Observations:
-        """What this leader knows. A load counts once it lasts for two reports."""
+        """This leader's observations. A load counts once it lasts for two reports."""
         away_s = {node: (now_ms - since_ms) / 1000 for node, since_ms in self._away.items()}
         load = {group: min(pair) for group, pair in self._load.items() if min(pair)}
         return Observations(away_s, self._voters, load)
@@ -104,12 +104,12 @@ class Balancer:
             version = state.shard_map.version
             if version != self._slots_version:
                 self._plan_slots(now_ms, state)  # At once, since slots may move in many small steps.
-            if not self._rests or version == self._version:
+            if not self._is_idle or version == self._version:
                 return
-        self._rests = False
+        self._is_idle = False
         self._next_ms = now_ms + self._settings.balance_interval_ms
         cluster = self._cluster.state
-        # A new leader plans once it knows all that former ones have logged.
+        # A new leader plans once it knows all that its predecessors have logged.
         leads = system is not None and system.leads and system.applied_inherited
         if not leads or cluster is None or cluster.level < LEVEL_OF_CHANGES:
             self._forget()
@@ -126,8 +126,8 @@ class Balancer:
         if self._asked:
             self._ask(now_ms, cluster)
         else:
-            self._rests = True
-            self._next_ms = now_ms + (AWAY_MS if self._away else REST_MS)
+            self._is_idle = True
+            self._next_ms = now_ms + (AWAY_MS if self._away else IDLE_MS)
 
     def _forget(self) -> None:
         """Drops what only the leader of group 0 keeps."""

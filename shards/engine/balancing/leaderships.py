@@ -1,4 +1,4 @@
-"""Evens out which node each group prefers as its leader: first the number of groups on each computer, then on
+"""Evens out which node each group prefers as its leader: first the number of groups on each host, then on
 each node, then their load.
 
 If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
@@ -21,7 +21,7 @@ Change = tuple[GroupId, Placed, str]
 LOAD_MIN: Final = 200
 """Nodes whose loads differ by fewer commands a second are left as they are."""
 LOAD_SHARE: Final = 0.25
-"""The same as a share of the busier node's load: loads vary, and leaderships should rest."""
+"""The same as a share of the busier node's load: loads vary, and leaderships should be stable."""
 
 
 def even_out_leaderships(
@@ -39,7 +39,7 @@ def even_out_leaderships(
     if len(active) < 2:
         return []
     counts = [use.leaderships for use in active]
-    shared = list(_by_computer(active, nodes).values())
+    shared = list(_by_host(active, nodes).values())
     if max(counts) - min(counts) < 2 and max(shared) - min(shared) < 2 and not _differ(active):
         return []
     led = _Leaderships(state, groups, nodes)
@@ -75,19 +75,19 @@ def _draw_into_zone(
     return changes
 
 
-def _by_computer(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
-    """The leaderships of the computers of these nodes. A process that restarts keeps its share."""
-    found = {use.computer: 0 for use in active}
+def _by_host(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
+    """The leaderships of the hosts of these nodes. A process that restarts keeps its share."""
+    found = {use.host: 0 for use in active}
     for use in nodes.values():
-        if use.computer in found:
-            found[use.computer] += use.leaderships
+        if use.host in found:
+            found[use.host] += use.leaderships
     return found
 
 
-def _evens_out(source: NodeUse, target: NodeUse, computers: Mapping[str, int]) -> bool:
-    """Whether one leadership more at ``target`` evens out computers, or else nodes."""
-    apart = computers[source.computer] - computers[target.computer]
-    if source.computer != target.computer and apart != 1:
+def _evens_out(source: NodeUse, target: NodeUse, hosts: Mapping[str, int]) -> bool:
+    """Whether one leadership more at ``target`` evens out hosts, or else nodes."""
+    apart = hosts[source.host] - hosts[target.host]
+    if source.host != target.host and apart != 1:
         return apart > 1
     return source.leaderships - target.leaderships >= 2
 
@@ -133,10 +133,10 @@ class _Leaderships:
     def find_path(self, active: Sequence[NodeUse]) -> list[tuple[GroupId, NodeId]]:
         """The shortest way to pass one leadership from a full to an empty node, for the fullest node that has
         one: each group with its next node."""
-        computers = _by_computer(active, self._nodes)
-        fewest, least = min(use.leaderships for use in active), min(computers.values())
+        hosts = _by_host(active, self._nodes)
+        fewest, least = min(use.leaderships for use in active), min(hosts.values())
         sources = [
-            use for use in active if use.leaderships - fewest >= 2 or computers[use.computer] - least >= 2
+            use for use in active if use.leaderships - fewest >= 2 or hosts[use.host] - least >= 2
         ]
         sources.sort(key=_by_leaderships)
         allowed = {use.id for use in active}
@@ -149,7 +149,7 @@ class _Leaderships:
                     if heir in before or not groups or heir not in allowed:
                         continue
                     before[heir] = node
-                    if _evens_out(source, use, computers):
+                    if _evens_out(source, use, hosts):
                         return self._path(before, heir)
                     queue.append(heir)
         return []

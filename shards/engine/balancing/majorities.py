@@ -10,9 +10,9 @@ from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, ClusterState, 
 
 
 def without_majority(
-    cluster: ClusterState, nodes: Set[NodeId], up: Set[NodeId], reported: Mapping[GroupId, int]
+    cluster: ClusterState, nodes: Set[NodeId], connected: Set[NodeId], reported: Mapping[GroupId, int]
 ) -> list[int]:
-    """The groups that have a voter on one of ``nodes``, and no majority on those that are ``up``.
+    """The groups that have a voter on one of ``nodes``, and no majority on those that are ``connected``.
     ``reported``: see ``Observations.voters``."""
     found: list[int] = []
     for group, placed in cluster.placements.items():
@@ -22,7 +22,7 @@ def without_majority(
             # The newest replica may have nothing yet, and the one that it replaces may still vote.
             newest = max(placed, key=lambda one: one.replica)
             quorums.append({one.node for one in placed if one != newest})
-        if any(not nodes.isdisjoint(one) and 2 * len(one & up) <= len(one) for one in quorums):
+        if any(not nodes.isdisjoint(one) and 2 * len(one & connected) <= len(one) for one in quorums):
             found.append(int(group))
     return found
 

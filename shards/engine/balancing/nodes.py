@@ -17,7 +17,7 @@ ZONE: Final = "zone"
 class NodeUse:
     """One node, with what the state and the present plan give it."""
 
-    __slots__ = ("computer", "id", "incoming", "is_up", "leaderships", "leaving", "load", "name",
+    __slots__ = ("host", "id", "incoming", "is_up", "leaderships", "leaving", "load", "name",
                  "neighbours", "replicas", "state", "takes_over", "zone")
 
     def __init__(
@@ -25,9 +25,9 @@ class NodeUse:
     ) -> None:
         self.id: Final = node
         self.name: Final = name
-        self.computer: Final = computer_of(name)
+        self.host: Final = computer_of(name)
         self.neighbours: list[NodeId] = []
-        """The other nodes of its computer."""
+        """The other nodes of its host."""
         self.state: Final = state
         self.takes_over: Final = takes_over
         self.zone: Final = zone
@@ -50,24 +50,24 @@ def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
     zones: dict[str, str] = {}
     for member in state.members.values():
         zones[state.shard_map.nodes[member.node].name] = dict(member.labels).get(ZONE, "")
-    computers: dict[str, list[NodeUse]] = {}
+    hosts: dict[str, list[NodeUse]] = {}
     for member in state.members.values():
         name, is_up = state.shard_map.nodes[member.node].name, member.node not in seen.away_s
         zone = zones.get(computer_of(name), zones[name])
         use = found[member.node] = NodeUse(
             member.node, name, member.state, member.takes_over, zone, is_up=is_up
         )
-        for other in computers.setdefault(use.computer, []):
+        for other in hosts.setdefault(use.host, []):
             other.neighbours.append(use.id)
             use.neighbours.append(other.id)
-        computers[use.computer].append(use)
+        hosts[use.host].append(use)
     return found
 
 
 def barred(
     placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], without: NodeId | None
 ) -> list[NodeId]:
-    """The nodes that cannot get another replica of a group that loses the one on ``without``. A computer
+    """The nodes that cannot get another replica of a group that loses the one on ``without``. A host
     never has two voters: one joint change replaces a replica by its neighbour."""
     found: list[NodeId] = []
     for one in placed:

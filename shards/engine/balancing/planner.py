@@ -4,7 +4,7 @@ The plan depends only on the cluster's state and on observations, so any leader 
 It settles: every step makes the cluster better by an order of what counts, so no later step undoes it. The
 order: lost and leaving nodes replaced, as many replicas as wanted, zones, number of replicas on each node,
 leaderships, load. A group's replicas change one at a time, and only while the group keeps a quorum of
-connected nodes. No computer gets two voters of a group, and one that has two loses one.
+connected nodes. No host gets two voters of a group, and one that has two loses one.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from quorate.shards.engine.balancing.majorities import without_majority
 from quorate.shards.engine.balancing.nodes import Candidates, NodeUse, barred, uses_of
 from quorate.shards.engine.balancing.slots import SlotPlanner
 from quorate.shards.engine.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
-from quorate.shards.replica.system.hosts import computer_of, members_by_computer
+from quorate.shards.replica.system.hosts import computer_of, members_by_host
 from quorate.shards.replica.system.records import forget_record, member_record, place_record
 from quorate.shards.replica.system.state import (
     REPLICAS_DEFAULT,
@@ -64,7 +64,7 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         one.node for group, placed in state.placements.items() if group != SYSTEM_GROUP for one in placed
     }
     own = {one.node for one in state.placements[SYSTEM_GROUP] if one.role != ReplicaRole.LEAVING}
-    after_s, computers = spare_after_s(state), members_by_computer(state)
+    after_s, hosts = spare_after_s(state), members_by_host(state)
     staying = {nodes[node].name for node, one in state.members.items() if one.state != NodeState.LEAVING}
     for member in state.members.values():
         name = nodes[member.node].name
@@ -77,8 +77,8 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
             reason = f"{name} leaves with {computer_of(name)}"
             steps.append(Step(member_record(member, member._replace(state=NodeState.LEAVING)), reason))
             continue
-        # A spare takes over from a whole computer, which its first node stands for.
-        whole = computers[name] if spares and computer_of(name) == name else []
+        # A spare takes over from a whole host, which its first node stands for.
+        whole = hosts[name] if spares and computer_of(name) == name else []
         if whole and member.state == NodeState.ACTIVE:
             is_due = all(seen.away_s.get(one.node, 0) >= after_s for one in whole)
             if is_due and not _groups_needing(state, seen, {one.node for one in whole}):
@@ -153,11 +153,11 @@ class _Planner:
         self._stuck: Final[list[tuple[GroupId, PlacedReplica]]] = []
         """Groups whose last change cannot end, with the new replica that does not come up."""
         self._wanted: Final = replicas_wanted(state)
-        active = {use.computer for use in self._nodes.values() if use.state == NodeState.ACTIVE}
-        lost = {use.computer for use in self._nodes.values() if use.state == NodeState.LOST}
+        active = {use.host for use in self._nodes.values() if use.state == NodeState.ACTIVE}
+        lost = {use.host for use in self._nodes.values() if use.state == NodeState.LOST}
         self._active: Final = len(active)
         self._lost: Final = len(lost - active)
-        """Both count computers."""
+        """Both count hosts."""
         self._count()
         self._candidates: Final = Candidates(list(self._nodes.values()), limits)
         self._central: Final = self._find_central()
@@ -201,7 +201,7 @@ class _Planner:
                 self._settled.append(group)
 
     def _doubled(self, placed: Sequence[PlacedReplica]) -> list[PlacedReplica]:
-        """The voters on active nodes that share their computer with one that stays. An older release may
+        """The voters on active nodes that share their host with one that stays. An older release may
         have placed them."""
         uses = self._nodes
         shared = [one for one in placed if uses[one.node].neighbours and one.role == ReplicaRole.VOTER]
@@ -210,9 +210,9 @@ class _Planner:
         for one in sorted(shared, key=self._is_down):
             use = uses[one.node]
             if use.state == NodeState.ACTIVE:
-                if use.computer in staying:
+                if use.host in staying:
                     found.append(one)
-                staying.add(use.computer)
+                staying.add(use.host)
         return found
 
     def _is_down(self, one: PlacedReplica) -> bool:
@@ -224,14 +224,14 @@ class _Planner:
         return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state != NodeState.ACTIVE
 
     def _find_central(self) -> NodeUse | None:
-        """The node that should lead all groups, if the cluster was founded so."""
+        """The node that should lead all groups, if the cluster was bootstrapped so."""
         if self._state.settings.get(Setting.LEADERS) != Setting.TOGETHER:
             return None
         active = [use for use in self._nodes.values() if use.state == NodeState.ACTIVE]
         return max(self._in_leader_zone(active), key=_leaderships, default=None)
 
     def _in_leader_zone(self, uses: list[NodeUse]) -> list[NodeUse]:
-        """Those in the zone that is preferred for leaders; all if there are none."""
+        """The nodes in the zone that is preferred for leaders; all if there are none."""
         zone = self._state.settings.get(Setting.LEADER_ZONE)
         return [use for use in uses if use.zone == zone] or uses
 
@@ -317,10 +317,10 @@ class _Planner:
             elif use.state == NodeState.ACTIVE and use.is_up:
                 learners.append(one)
         voting = {
-            self._nodes[one.node].computer for one in placed
+            self._nodes[one.node].host for one in placed
             if one.role == ReplicaRole.VOTER and one not in gone[:1]
         }
-        learners = [one for one in learners if self._nodes[one.node].computer not in voting]
+        learners = [one for one in learners if self._nodes[one.node].host not in voting]
         # A lost voter counts until another node votes instead of it.
         wanted = system_voters(self._active + self._lost)
         zones: dict[str, int] = {}
@@ -350,7 +350,7 @@ class _Planner:
         for one in doubled[:1]:
             roles[one.replica] = ReplicaRole.LEARNER
             reason = f"{reason}; " if reason else ""
-            reason += f"{self._nodes[one.node].name} no longer votes in group 0: its computer has a voter"
+            reason += f"{self._nodes[one.node].name} no longer votes in group 0: its host has a voter"
         if roles:
             changed = tuple(one._replace(role=roles.get(one.replica, one.role)) for one in placed)
             self._change(SYSTEM_GROUP, changed, reason)

@@ -1,4 +1,4 @@
-"""What the cluster's state will look like once steps are carried out, for plans that are only shown."""
+"""Predicts the cluster's state after some steps, for plans that are only shown."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROUNDS_MAX: Final = 10
 
 
 def whole_plan(state: ClusterState, seen: Observations, steps_max: int) -> list[Step]:
-    """All steps until the cluster is as it should be, each round as if the former ones were carried out; at
+    """All steps until the cluster is as it should be, each round as if the earlier ones were carried out; at
     most about ``steps_max``."""
     limits = Limits(incoming=1 << 30, placements=steps_max, moves=steps_max)
     seen = seen._replace(voters=None)

@@ -1,4 +1,4 @@
-"""What each node reports to the leader of group 0 about the groups that it leads.
+"""The reports in which each node describes the groups that it leads to the leader of group 0.
 
 A report is ``group u32 | voters u64 | load u32`` for each group. ``voters`` is the sum of its voters' replica
 ids if the group has the replicas that it should have, and otherwise 0. ``load`` is in commands a second.

@@ -18,11 +18,11 @@ class Rule:
     """The names of the rules, in a status."""
 
     HOSTS: Final = "hosts"
-    """No computer has two voters of a group."""
+    """No host has two voters of a group."""
     COPIES: Final = "copies"
-    """A group has as many voters as the cluster wants, or one on each computer."""
+    """A group has as many voters as the cluster wants, or one on each host."""
     ZONES: Final = "zones"
-    """No zone has two voters more than another zone with a free computer."""
+    """No zone has two voters more than another zone with a free host."""
 
 
 class Rules:
@@ -30,25 +30,25 @@ class Rules:
 
     def __init__(self, state: ClusterState) -> None:
         self._nodes: Final = uses_of(state, Observations({}, None, {}))
-        active = {use.computer: use.zone for use in self._nodes.values() if use.state == NodeState.ACTIVE}
+        active = {use.host: use.zone for use in self._nodes.values() if use.state == NodeState.ACTIVE}
         self._has_zones: Final = len({use.zone for use in self._nodes.values()}) > 1
         self._wanted: Final = min(replicas_wanted(state), len(active))
         self._wanted_in_system: Final = system_voters(len(active))
         self._active: Final = active
-        """The zone of each computer that takes replicas."""
+        """The zone of each host that takes replicas."""
 
     def broken(self, group: GroupId, voters: Iterable[NodeId]) -> str:
         """The first rule that a group with these voters breaks; empty if it keeps all."""
         known = [self._nodes[node] for node in voters if node in self._nodes]
         uses = [use for use in known if use.state != NodeState.LOST]
-        computers = {use.computer for use in uses}
-        if len(computers) < len(uses):
+        hosts = {use.host for use in uses}
+        if len(hosts) < len(uses):
             return Rule.HOSTS
         if len(uses) < (self._wanted_in_system if group == SYSTEM_GROUP else self._wanted):
             return Rule.COPIES
         if self._has_zones and uses:
             taken = Counter(use.zone for use in uses)
-            free = {zone for computer, zone in self._active.items() if computer not in computers}
+            free = {zone for host, zone in self._active.items() if host not in hosts}
             if any(taken[zone] + 2 <= max(taken.values()) for zone in free):
                 return Rule.ZONES
         return ""

@@ -34,7 +34,7 @@ class SlotPlanner:
 
     def __init__(self) -> None:
         self._request: tuple[object, ...] = ()
-        """What was asked for, and among how many groups, when ``_wanted`` was computed."""
+        """The request, and the number of groups, when ``_wanted`` was computed."""
         self._wanted: list[int] = []
         """The group that should own each slot."""
         self._owners: list[int] = []
@@ -81,7 +81,7 @@ def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bo
     """Whether slots have moved only to the groups that should own them. Otherwise another leader of group 0
     or an administrator has moved some, and they would have to move again."""
     return owners == before or all(
-        owner in (former, target) for owner, former, target in zip(owners, before, wanted, strict=True)
+        owner in (previous, target) for owner, previous, target in zip(owners, before, wanted, strict=True)
     )
 
 

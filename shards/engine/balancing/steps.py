@@ -26,7 +26,7 @@ class Limits(NamedTuple):
 
 
 class Observations(NamedTuple):
-    """What the leader of group 0 knows besides the cluster's state."""
+    """The planner's input besides the cluster's state, as the leader of group 0 observes it."""
 
     away_s: Mapping[NodeId, float]
     """The nodes that are not connected, and for how long."""

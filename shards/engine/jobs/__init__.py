@@ -1,4 +1,4 @@
-"""What leaders do in the background, to bring their groups to where group 0 wants them.
+"""The background jobs by which leaders make their groups match the state of group 0.
 
 - ``leader_balancer.py``: hands leaderships to other nodes, all of them before the node stops
 - ``member_changes.py``, ``member_steps.py``: the members of each group

@@ -14,7 +14,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.hashing import StateHash
 
 
-class HashTurns:
+class HashScheduler:
     """The replicas with unfinished hashes, one after the other, so that the node that asked keeps getting
     results, however large the state is."""
 
@@ -28,7 +28,7 @@ class HashTurns:
         self._drivers[driver.group] = driver
 
     def reopened(self, driver: GroupDriver) -> None:
-        """A snapshot has replaced the replica's state. The new driver finishes the hashes of the former one.
+        """A snapshot has replaced the replica's state. The new driver finishes the old one's hashes.
         """
         if driver.group in self._drivers:
             self._drivers[driver.group] = driver

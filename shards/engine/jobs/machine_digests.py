@@ -21,7 +21,7 @@ _FINAL: Final = (Code.OK, Code.UNKNOWN_PRIMITIVE, Code.WRONG_SLOT)
 
 
 class Comparisons:
-    """What this node logs and reports about users' machines."""
+    """Logs and reports the digests of users' state machines."""
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._node: Final = context.node

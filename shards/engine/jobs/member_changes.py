@@ -41,7 +41,7 @@ class MemberChanges:
         self._handed_over_ms: dict[GroupId, int] = {}
         """When this node began to hand a group over, because its own replica leaves."""
         self._committed: dict[GroupId, int] = {}
-        """What each group had committed when this node, as its leader, began the present step."""
+        """The commit index of each group when this node, as its leader, began the present step."""
 
     def unfinished(self) -> list[GroupId]:
         """The groups that this node leads and that are not as placed yet."""

@@ -6,7 +6,7 @@ group asks for the next window. A node has one comparison under way, and takes t
 leads.
 
 A group is compared again only if it has changed since, or if the node of a replica has restarted, perhaps
-with another release. So groups at rest stay at rest. While an older release leads a group, the first of the
+with another release. So idle groups stay quiesced. While an older release leads a group, the first of the
 newer nodes does this instead. Replicas on nodes of older releases hash their whole state each time.
 """
 
@@ -30,9 +30,9 @@ WINDOW_BYTES: Final = 16 << 20
 """A window ends at the first of these two limits."""
 LOOKED_AT_A_TICK: Final = 64
 """Groups that a tick looks at, at most."""
-TURN_MS: Final = 1000
+PASS_MS: Final = 1000
 """Interval at which a node looks at its groups."""
-REST: Final = 4
+PAUSE_FACTOR: Final = 4
 """A group is left alone for so many times as long as its last comparison took, if that is longer than the
 usual interval."""
 
@@ -41,13 +41,13 @@ class Difference(NamedTuple):
     """Replicas of a group that differ."""
 
     nodes: tuple[NodeId, ...]
-    """Those that differ from most others, or all if there is no majority."""
+    """The nodes that differ from the majority, or all if there is none."""
     others: tuple[NodeId, ...]
     """The majority, whose replicas are equal."""
 
 
 class Compared:
-    """What the leader knows of the replicas of one group."""
+    """The progress and the result of one group's comparisons."""
 
     __slots__ = ("began_ms", "boots", "changes", "difference", "due_ms", "start")
 
@@ -108,9 +108,9 @@ class ReplicaComparisons:
         self._window: Window | None = None
         self._number = PACED
         self._queue: Final[deque[GroupId]] = deque()
-        """The groups that this turn has not looked at."""
-        self._turn_ms = 0
-        """When the next turn begins."""
+        """The groups that this pass has not checked."""
+        self._pass_ms = 0
+        """When the next pass over all groups begins."""
         self.ended = 0
         """Comparisons of whole groups since the start."""
 
@@ -137,9 +137,9 @@ class ReplicaComparisons:
         if self._disk.shortage or self._cluster.shard_map is None:
             return
         if not self._queue:
-            if now_ms < self._turn_ms:
+            if now_ms < self._pass_ms:
                 return
-            self._turn_ms = now_ms + TURN_MS
+            self._pass_ms = now_ms + PASS_MS
             self._queue.extend(self._groups)
         for _ in range(min(LOOKED_AT_A_TICK, len(self._queue))):
             if self._begin(now_ms, self._queue.popleft()):
@@ -245,11 +245,11 @@ class ReplicaComparisons:
         difference = _difference(window.digests)
         if difference is None and not window.missing and window.following is not None:
             known.start = window.following
-            self._turn_ms = now_ms  # Other groups come first.
+            self._pass_ms = now_ms  # Other groups come first.
             return
         took_ms = 0 if window.missing else now_ms - known.began_ms
         known.start = b""
-        known.due_ms = now_ms + max(self._settings.compare_interval_ms, REST * took_ms)
+        known.due_ms = now_ms + max(self._settings.compare_interval_ms, PAUSE_FACTOR * took_ms)
         for node in window.missing:
             known.boots.pop(node, None)  # The group is compared again.
         if difference is None and known.difference is not None:

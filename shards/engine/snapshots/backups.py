@@ -42,7 +42,7 @@ _END: Final = struct.Struct(">Q16s")
 
 
 class StateHead(NamedTuple):
-    """What the first row of a transfer tells about the state."""
+    """The first row of a transfer, which describes the state."""
 
     version: int
     """That of the rows' meaning, see ``SNAPSHOT_VERSION``."""

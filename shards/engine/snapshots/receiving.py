@@ -124,7 +124,7 @@ class IncomingSnapshot:
 
 
 Reopen = Callable[[StoredReplica, GroupDriver], GroupDriver]
-"""Loads a replica from the store, in place of the former driver."""
+"""Loads a replica from the store, in place of the previous driver."""
 
 
 class _Installation(NamedTuple):
@@ -133,7 +133,7 @@ class _Installation(NamedTuple):
     round_number: int
     snapshot: IncomingSnapshot
     stored: StoredReplica
-    former: GroupDriver
+    previous: GroupDriver
 
 
 class SnapshotReceiver:
@@ -200,7 +200,7 @@ class SnapshotReceiver:
         self._unsynced = [one for one in self._unsynced if one.snapshot.group != group]
 
     def clean(self, replicas: list[StoredReplica]) -> None:
-        """Deletes what a former process received and did not install. Called at the start."""
+        """Deletes what an earlier process received and did not install. Called at the start."""
         batch = self._writer.batch()
         for stored in replicas:
             for epoch in range(stored.epoch + 1, stored.epoch_used + 1):
@@ -309,12 +309,12 @@ class SnapshotReceiver:
     def _install(self, snapshot: IncomingSnapshot) -> None:
         """Hands the store one write that replaces the replica's state."""
         group, index, term = snapshot.group, snapshot.index, snapshot.term
-        former = self._groups[group]
+        previous = self._groups[group]
         del self._receiving[group]
-        if former.leads:  # Then it has every committed entry, and its commit index is about to show that.
+        if previous.leads:  # Then it has every committed entry, and its commit index is about to show that.
             self._abandoned.append(snapshot)
             return
-        replica = former.replica
+        replica = previous.replica
         log = self._store.log(group)
         keep = log.first_index() - 1 <= index <= log.last_index() and log.term(index) == term
         stored = StoredReplica(
@@ -326,15 +326,15 @@ class SnapshotReceiver:
             epoch_used=snapshot.epoch,
         )
         batch = self._writer.batch()
-        for epoch in range(former.epoch, snapshot.epoch):  # Those of abandoned snapshots included.
+        for epoch in range(previous.epoch, snapshot.epoch):  # Those of abandoned snapshots included.
             batch.drop_state(group, epoch)
         batch.switch(stored)
         batch.cut_log(group, index, term, keep=keep)
-        former.halt()
+        previous.halt()
         round_number = self._writer.next_round
         # The writer requests a sync only for a write that a group waits for.
-        self._writer.write(batch, [SyncWait(former, (), Term(0), Index(0))])
-        self._unwritten[group] = _Installation(round_number, snapshot, stored, former)
+        self._writer.write(batch, [SyncWait(previous, (), Term(0), Index(0))])
+        self._unwritten[group] = _Installation(round_number, snapshot, stored, previous)
 
     def take_over(self) -> None:
         """Replaces replicas whose new state is in the store by now. Must come before any other use of
@@ -342,7 +342,7 @@ class SnapshotReceiver:
         for group, installation in list(self._unwritten.items()) if self._unwritten else ():
             if installation.round_number <= self._writer.written:
                 del self._unwritten[group]
-                self._reopen(installation.stored, installation.former)
+                self._reopen(installation.stored, installation.previous)
                 self._unsynced.append(installation)
 
     def synced(self) -> None:

@@ -3,7 +3,7 @@
 When a follower needs entries that the leader has already cut from its log, the leader has the group's applied
 state written to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
 later. The state is sent in parts, in a lane of their own, and the parts of all transfers share one limit of
-bytes a second. A round sends one part at most, so snapshots get less of the processor the busier a node is.
+bytes a second. A round sends one part at most, so snapshots get less CPU time the busier a node is.
 
 Only a bounded number of bytes is sent ahead of the receiver's acknowledgements. Unacknowledged parts stay in
 memory and are sent again over a new connection; the receiver recognizes them by number. A transfer that makes

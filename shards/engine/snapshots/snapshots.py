@@ -73,7 +73,7 @@ class Snapshots:
         self.backups.closed(group)
 
     def clean(self, replicas: list[StoredReplica]) -> None:
-        """Deletes what a former process received and did not install. Called at the start."""
+        """Deletes what an earlier process received and did not install. Called at the start."""
         self._receiver.clean(replicas)
 
     def peer_up(self, now_ms: int, node: NodeId, boot_id: bytes) -> None:

@@ -1,4 +1,4 @@
-"""What a leader checks before it accepts a client's request, by the rules in ``primitives/host/requests.py``.
+"""A leader's checks before it accepts a client's request, by the rules in ``primitives/host/requests.py``.
 
 A refused command is not logged, so its answer has revision 0. Checks that depend on the group's state
 (sessions, command numbers, the slot's owner, whether the primitive exists) are made when the record is
@@ -55,7 +55,7 @@ PRIMITIVES_KEPT_MAX: Final = 4096
 
 
 class PartitionTable:
-    """What a node knows of the cluster's partitioning: the salt by which names hash to slots and keys to
+    """A node's view of the cluster's partitioning: the salt by which names hash to slots and keys to
     partitions, and how many partitions each primitive has. It also has the cluster's level, and the versions
     of users' machines that all nodes have."""
 

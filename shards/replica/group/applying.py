@@ -1,4 +1,4 @@
-"""What a replica does with committed entries: applies them, answers the requests that wait for them, writes
+"""Applies a replica's committed entries, answers the requests that wait for them, writes
 the new state, and cuts the log behind it.
 
 State is written some time after it was applied (see ``shards/engine/flushes.py``), together with the applied
@@ -47,11 +47,11 @@ CUT_MIN: Final = 64
 """Fewer entries are not worth a cut, unless the tail itself is smaller."""
 SIZES_MAX: Final = 4096
 ENTRY_COST: Final = 64
-"""What applying an entry costs at least, counted as bytes of commands."""
+"""The least cost of applying an entry, counted as bytes of commands."""
 ENTRY_COST_MAX: Final = 8192
-"""What an entry costs at most: large values take little time."""
+"""The highest cost of an entry: large values take little time."""
 TIMER_ROW_COST: Final = 32
-"""What each row costs that a timer writes: a record of a few bytes may fire a thousand timers."""
+"""The cost of each row that a timer writes: a record of a few bytes may fire a thousand timers."""
 _LOST: Final = encode_answer(Code.LOST, 0)
 _SESSION_LOST: Final = encode_answer(Code.SESSION_LOST, 0)
 
@@ -388,15 +388,15 @@ class Applying:
         if self._hash_due:
             snapshot = self._store.state_snapshot(self._group, self._epoch)
             jobs = [HashJob(nonce, revision, snapshot) for nonce, revision in self._hash_due]
-            if any(job.is_paced for job in jobs):  # The leader has given up its former comparison.
+            if any(job.is_paced for job in jobs):  # The leader has given up its previous comparison.
                 self._hash_jobs = [job for job in self._hash_jobs if not job.is_paced]
             self._hash_jobs.extend(jobs)
             self._hash_due = []
 
-    def inherit(self, former: Applying) -> None:
+    def inherit(self, previous: Applying) -> None:
         """Takes over the unfinished hashes of the state that this one replaces."""
-        self._hash_jobs.extend(former._hash_jobs)
-        former._hash_jobs.clear()
+        self._hash_jobs.extend(previous._hash_jobs)
+        previous._hash_jobs.clear()
 
     def next_hash(self) -> HashJob | None:
         """The hash to work on: one that somebody waits for, if there is any."""

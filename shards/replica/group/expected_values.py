@@ -6,7 +6,7 @@ keys. So before a leader logs such a command, it replaces the expected value by 
 equal. Then the entry has the same effect on every replica of any release, and clients need not care about the
 order of keys.
 
-The stored bytes are those applied here, including all that former leaders logged. If they change before the
+The stored bytes are those applied here, including all that previous leaders logged. If they change before the
 command is applied, the command finds another value. That is wrong only if a concurrent write stores an equal
 value with yet another order of keys.
 """

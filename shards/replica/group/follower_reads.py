@@ -40,7 +40,7 @@ DRIFT_DIVISOR: Final = 50
 
 
 class ReadDecision(Enum):
-    """What to do with a query."""
+    """The decision about a waiting query."""
 
     SERVE = "serve"
     BEHIND = "behind"
@@ -87,8 +87,8 @@ class FollowerReads:
         """The state applied here is at least as fresh as at this time."""
 
     def number_from(self, number: int) -> None:
-        """Sets the number of the first exchange. Each boot uses other numbers, so that a late reply to a
-        former boot is not taken for one to this boot."""
+        """Sets the number of the first exchange. Each boot uses other numbers, so that a late reply to an
+        earlier boot is not taken for one to this boot."""
         self._number = number
 
     def add(self, origin: Origin, query: Query) -> bool:

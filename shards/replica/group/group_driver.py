@@ -48,7 +48,7 @@ from quorate.shards.replica.group.timers import (
     OUTAGE_MS,
     TIMERS_AT_FIRST,
     LogTime,
-    TimerTurns,
+    TimerScheduler,
     Uptime,
     last_log_time_ms,
     last_timed,
@@ -71,12 +71,12 @@ class GroupDriver:
     def __init__(
         self, node: NodeId, stored: StoredReplica, replica: Ordering, applier: Applier | None,
         store: TimedGroups, nodes: dict[ReplicaId, NodeId], previous: GroupDriver | None = None,
-        timers: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
+        timers: TimerScheduler | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
     ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed.
 
         ``previous``: the driver whose state a snapshot has replaced; its waiting reads continue here.
-        ``timers`` and ``levels``: shared by the groups of a node, see :class:`TimerTurns`."""
+        ``timers`` and ``levels``: shared by the groups of a node, see :class:`TimerScheduler`."""
         self.group: Final[GroupId] = stored.identity.group
         self.epoch: Final = stored.epoch
         self.replica: Final = replica
@@ -98,8 +98,8 @@ class GroupDriver:
         self.is_resting = False
         """Whether the engine gives this group no ticks."""
         self.wakes_ms: int | None = None
-        """When the engine looks whether a group at rest has something to expire; None: never."""
-        self.rests_since_ms = 0
+        """When the engine checks whether a quiesced group has something to expire; None: never."""
+        self.quiesced_since_ms = 0
         self._node = node
         self.log: Final[LogReader] = store.log(self.group)
         self._written: Index = self.log.last_index()
@@ -109,7 +109,7 @@ class GroupDriver:
         self._last_timed: tuple[Term, Index] | None = None
         """Term and index of the last entry in the log that carries a log time; None: it must be looked up."""
         self._log_cut = LogCut(self.group, self.log, self.applying)
-        self._timers: Final = timers or TimerTurns()
+        self._timers: Final = timers or TimerScheduler()
         self._levels: Final = levels or Levels()
         self._timer_limit = TIMERS_AT_FIRST
         """How many timers the next FIRE record may fire."""
@@ -143,7 +143,7 @@ class GroupDriver:
 
     @property
     def applied_inherited(self) -> bool:
-        """Whether this replica leads, and has applied all entries of former leaders."""
+        """Whether this replica leads, and has applied all entries of previous leaders."""
         return self.leadership.has_inherited(self.applying.applied)
 
     def step(self, message: Message) -> bool:
@@ -177,8 +177,8 @@ class GroupDriver:
             self._uptime.resumed(now_ms)
 
     def peer_down(self, node: NodeId, present: Container[NodeId]) -> bool:
-        """Handles the loss of a connection. Returns whether this group has something to do because of it: one
-        at rest only if its leader was on that node, or too few of its replicas are ``present``."""
+        """Handles the loss of a connection. Returns whether this group has something to do because of it: a
+        quiesced one only if its leader was on that node, or too few of its replicas are ``present``."""
         for replica, at in self.leadership.nodes.items():
             if at == node:
                 self.replica.unreachable(replica)
@@ -186,7 +186,7 @@ class GroupDriver:
                 if replica == self.replica.leader:
                     self.replica.leader_down()
                     return True
-                return not self.is_resting or (self.leads and not self.may_rest(present))
+                return not self.is_resting or (self.leads and not self.may_quiesce(present))
         return False
 
     def tell_commit(self) -> None:
@@ -210,7 +210,7 @@ class GroupDriver:
         if not self.is_resting or not self.replica.has_leader:
             return False
         if self.leads:
-            return not self.may_rest(present)
+            return not self.may_quiesce(present)
         if self.leadership.node != node:
             return False
         self.replica.leader_silent()
@@ -222,7 +222,7 @@ class GroupDriver:
             return self.leadership.node == node and self.replica.leader_returned()
         if self.is_resting:
             for replica, at in self.leadership.nodes.items():
-                if at == node and not self.replica.is_at_rest(replica):
+                if at == node and not self.replica.is_quiesced(replica):
                     self.replica.unreachable(replica)
                     return True
         return False
@@ -428,7 +428,7 @@ class GroupDriver:
     def may_apply_later(self) -> bool:
         """Whether committed entries may wait for more of them, until the next tick at most.
 
-        Applying many at once keeps their code in the processor's caches, and no client waits for a follower
+        Applying many at once keeps their code in the CPU's caches, and no client waits for a follower
         unless it reads there. Any other message ends the wait: a leader that wants a follower to know the
         commit index, or to take over, sends one. Group 0 never waits, since the whole node acts on its state.
         """
@@ -474,27 +474,27 @@ class GroupDriver:
             or applying.asks_level or self.leases.is_due(now_ms)
         )
 
-    def may_rest(self, present: Container[NodeId]) -> bool:
+    def may_quiesce(self, present: Container[NodeId]) -> bool:
         """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are up.
         """
         missing = [member for member, node in self.leadership.nodes.items() if node not in present]
-        return self.replica.may_rest(missing) and not self.is_halted
+        return self.replica.may_quiesce(missing) and not self.is_halted
 
-    def rest(self, now_ms: int) -> None:
-        """Begins to rest: the engine gives this group no ticks."""
+    def quiesce(self, now_ms: int) -> None:
+        """Quiesces the group: the engine gives it no ticks."""
         self.is_resting = True
-        self.rests_since_ms = now_ms
-        self._log_time.rests()
+        self.quiesced_since_ms = now_ms
+        self._log_time.quiesced()
         self.replica.trim_log_memory(0)
 
     def wake(self, now_ms: int) -> None:
-        """Ends the rest."""
+        """Ends the quiescence."""
         if self.is_resting:
             self.is_resting = False
             if self.leadership.term:
                 self.replica.clock = self._log_time.now_ms(now_ms)
             else:
-                self._log_time.rested(now_ms - self.rests_since_ms)
+                self._log_time.woke(now_ms - self.quiesced_since_ms)
 
     def due_ms(self) -> int | None:
         """When a timer or lease may expire, which only the leader looks after."""
@@ -546,7 +546,7 @@ class GroupDriver:
 
 
 class SyncWait:
-    """What a group does after a round is synced: it sends these messages, and counts its own entries as
+    """A group's work after the sync of a round: it sends these messages, and counts its own entries as
     durable."""
 
     __slots__ = ("driver", "last", "messages", "reads", "term")

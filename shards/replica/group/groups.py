@@ -16,9 +16,9 @@ class Groups:
     def __init__(self) -> None:
         self.all: Final[dict[GroupId, GroupDriver]] = {}
         self.awake: Final[dict[GroupId, GroupDriver]] = {}
-        """Those that get ticks. The others rest, and what concerns one of them wakes it."""
+        """The groups that get ticks. The others are quiesced until an event concerns them."""
         self.active: dict[GroupId, GroupDriver] = {}
-        """Those that have something to do in this round, or in the next one if this round has passed them."""
+        """The groups with work in this round, or in the next one if this round has passed them."""
 
     def touch(self, driver: GroupDriver) -> None:
         """Schedules a group for this round, or for the next one. Does nothing if its replica was replaced."""

@@ -30,7 +30,7 @@ NO_LIMIT: Final = 1 << 62
 
 
 class Nonce(NamedTuple):
-    """What a marker asks for."""
+    """The request in a marker."""
 
     node: NodeId
     boot_id: bytes
@@ -54,7 +54,7 @@ class Nonce(NamedTuple):
 
 
 def decode_nonce(nonce: bytes) -> Nonce | None:
-    """What a marker asks for; None if it is of another form."""
+    """Decodes the request in a marker; None if it is of another form."""
     if len(nonce) < _ASKING.size:
         return None
     node, boot_id, number = _ASKING.unpack_from(nonce)

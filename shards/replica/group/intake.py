@@ -85,7 +85,7 @@ class Intake:
     ) -> None:
         """Takes a record for the log, or a query, and refuses at once what cannot be served here. With
         ``table``, which is given for clients' requests, the request is validated first."""
-        if not self._leadership.is_here and not is_follower_read(data):
+        if not self._leadership.leads and not is_follower_read(data):
             outbox.answer(origin, self._leadership.refusal())
             return
         try:
@@ -160,7 +160,7 @@ class Intake:
         if table is not None:
             check_query(data, query, table)
         slot = query.slot
-        if not self._leadership.is_here:
+        if not self._leadership.leads:
             self._reads.add_follower_read(origin, query, outbox)
         elif slot in self.held.slots:
             self.held.hold(slot, origin, data, outbox)

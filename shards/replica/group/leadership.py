@@ -1,4 +1,4 @@
-"""Who leads a group, as far as its replica on this node knows."""
+"""Tracks a group's leader, as far as its replica on this node knows it."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class Leadership:
         """The term in which the replica here leads; 0 while it does not. It follows the replica's role once a
         round."""
         self.inherited = Index(0)
-        """The last entry that former leaders logged."""
+        """The last entry that previous leaders logged."""
 
     @property
-    def is_here(self) -> bool:
+    def leads(self) -> bool:
         """Whether the replica here believes that it leads."""
         return self._replica.role == Role.LEADER
 
@@ -40,13 +40,13 @@ class Leadership:
         return self.nodes.get(self._replica.leader)
 
     def has_inherited(self, applied: Index) -> bool:
-        """Whether the replica here leads, and has ``applied`` all entries of former leaders."""
+        """Whether the replica here leads, and has ``applied`` all entries of previous leaders."""
         return self.term == self._replica.term and applied > self.inherited
 
     def refusal(self) -> bytes:
         """The answer to a request that only the leader can serve, with the leader's node if it is known."""
         node = self.node
-        return encode_answer(Code.NOT_LEADER, 0, b"" if node is None or self.is_here else U32.pack(node))
+        return encode_answer(Code.NOT_LEADER, 0, b"" if node is None or self.leads else U32.pack(node))
 
     def transfer(self, node: NodeId) -> bool:
         """Begins to transfer the leadership to a voter's node. False if the replica here does not lead, or if

@@ -32,7 +32,7 @@ ANSWER_BYTES_A_ROUND: Final = 1 << 20
 """Bytes of answers to reads. The rest waits for the next round: a leader must be heard, and answers take
 memory."""
 READ_COST_BYTES: Final = 2048
-"""What a read counts for besides its answer."""
+"""The cost of a read besides its answer."""
 
 
 class Reads:
@@ -55,7 +55,7 @@ class Reads:
         self._applying: Final = applying
         self._leases: Final = leases
         self.follower: Final[FollowerReads] = follower
-        """Those that any replica may answer."""
+        """The reads that any replica may answer."""
         self.linearizable: Final = LinearizableReads()
         self._listings: list[PendingRead] = []
         """Queries for the names of the whole group. They wait while some of its slots are frozen, whose new
@@ -127,7 +127,7 @@ class Reads:
             origin, query, arrived_us = asked
             slot = query.slot
             if query.read and query.bound > applier.revision and not applier.has_come(slot):
-                # A position may name a revision that the slot's former owner reached after the move.
+                # A position may name a revision that the slot's previous owner reached after the move.
                 outbox.answer(origin, AHEAD)
             elif slot == GROUP_SLOT and applier.frozen:
                 self._listings.append(asked)
@@ -145,7 +145,7 @@ class Reads:
                     outbox.counts.answered(self._group, origin, query, answer, arrived_us)
 
     def _serve_follower_reads(self, now_ms: int, log_time_ms: int, outbox: Outbox) -> None:
-        reads, applier, leads = self.follower, self._applier, self._leadership.is_here
+        reads, applier, leads = self.follower, self._applier, self._leadership.leads
         left = ANSWER_BYTES_A_ROUND
         for waiting, decision in reads.due(now_ms, self._applying.applied, applier.revision, leads=leads):
             if left <= 0:
@@ -190,7 +190,7 @@ class Reads:
     def check_freshness(self, node: NodeId, number: int) -> None:
         """Takes another replica's question about the group's commit index. It is answered after a ReadIndex
         round that begins later. A replica that does not lead ignores it; the other one asks again."""
-        if self._leadership.is_here:
+        if self._leadership.leads:
             self.linearizable.check_freshness(FreshnessCheck(node, number))
 
     def _serve_confirm(self, asked: LeaseCheck, outbox: Outbox) -> None:

@@ -49,15 +49,15 @@ def last_timed(log: LogReader, last: Index) -> tuple[Term, Index]:
 class LogTime:
     """One replica's knowledge of its group's log time."""
 
-    __slots__ = ("_base_ms", "_elected_ms", "_heard_term", "_rest_ms", "_rest_term", "heard_ms")
+    __slots__ = ("_base_ms", "_elected_ms", "_heard_term", "_quiesced_ms", "_quiesced_term", "heard_ms")
 
     def __init__(self) -> None:
         self._heard_term = Term(0)
         self.heard_ms = 0
         """The log time in the last heartbeat that counts."""
-        self._rest_term = Term(0)
-        self._rest_ms = 0
-        """The log time in the last heartbeat before the group's last rest."""
+        self._quiesced_term = Term(0)
+        self._quiesced_ms = 0
+        """The log time in the last heartbeat before the group last quiesced."""
         self._base_ms = 0
         self._elected_ms = 0
 
@@ -78,15 +78,15 @@ class LogTime:
         """
         return self.heard_ms if self._heard_term == last_term else 0
 
-    def rests(self) -> None:
-        """The group begins to rest, so its leader sends no heartbeats."""
-        self._rest_term, self._rest_ms = self._heard_term, self.heard_ms
+    def quiesced(self) -> None:
+        """The group quiesces, so its leader sends no heartbeats."""
+        self._quiesced_term, self._quiesced_ms = self._heard_term, self.heard_ms
 
-    def rested(self, ms: int) -> None:
-        """Adds the time for which the group has rested to what was heard before. The heartbeat that ends the
-        rest has the present log time already."""
-        if self._rest_term == self._heard_term:
-            self.heard_ms = max(self.heard_ms, self._rest_ms + ms)
+    def woke(self, ms: int) -> None:
+        """Adds the time for which the group was quiesced to the last heartbeat's. The heartbeat that wakes it
+        has the present log time already."""
+        if self._quiesced_term == self._heard_term:
+            self.heard_ms = max(self.heard_ms, self._quiesced_ms + ms)
 
     def now_ms(self, now_ms: int) -> int:
         """On a leader: the log time at the monotonic time ``now_ms``."""
@@ -122,7 +122,7 @@ class Uptime:
             self.since_ms = now_ms
 
 
-class TimerTurns:
+class TimerScheduler:
     """Lets one group of a node at a time fire timers without a pause.
 
     Removing a large map takes thousands of timers, each of which removes a slice. If all groups did so in the

@@ -1,4 +1,4 @@
-"""What the engine needs from its surroundings, and gives them. The trio driver and the simulation each bring
+"""The interfaces between the engine and its surroundings. The trio driver and the simulation each bring
 their own store, clock and random source; the engine is the same in both.
 
 - ``store.py``, ``surroundings.py``: the store, the clock, the random source and the disk's space

@@ -1,4 +1,4 @@
-"""What the driver carries out after a round of the engine."""
+"""The effects of an engine's round, which the driver carries out."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ class TracedCall(NamedTuple):
     """How many records went through the log in one entry."""
     arrived_us: int
     steps: Sequence[tuple[str, int]]
-    """What happened one after the other, and when each step ended."""
+    """The name and the end of each step, in order."""
 
 
 class Effects:
-    """What the driver must carry out after a round, in this order."""
+    """The driver's work after a round, in this order."""
 
     __slots__ = (
         "alarms", "bad_peers", "clients", "close", "goes_on", "news", "notes", "peers", "slow",

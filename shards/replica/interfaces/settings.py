@@ -21,9 +21,9 @@ class EngineSettings:
     services: Mapping[str, str] = field(default_factory=dict)
     """Where the node serves clients of other protocols, by name. Other nodes can look it up."""
     salt: bytes = b""
-    """The salt of a cluster that this node founds; empty for a random one."""
+    """The salt of a cluster that this node bootstraps; empty for a random one."""
     cluster_id: bytes = b""
-    """The id of a cluster that this node founds; empty for a random one."""
+    """The id of a cluster that this node bootstraps; empty for a random one."""
     shares_store: bool = False
     """Whether another process may take the store over at any time. Then only a sync that began after a read
     had arrived proves that this node still leads."""
@@ -68,7 +68,7 @@ class EngineSettings:
     """Unacknowledged bytes of each snapshot."""
     snapshot_bytes_a_second: int = 48 << 20
     """Rate of a node's outgoing snapshots together, and of its incoming ones. Backups get half of it. Their
-    rows count for more than their size, see ``Pace``, so they take at most about a sixth of a processor."""
+    rows count for more than their size, see ``Pace``, so they take at most about a sixth of a CPU."""
     snapshots_sent_max: int = 4
     """Snapshots that a node sends at a time."""
     snapshots_received_max: int = 8

@@ -1,4 +1,4 @@
-"""What the engine needs from a store."""
+"""The interface of a store, as the engine uses it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ReplicaIdentity(NamedTuple):
 
 
 class StoredReplica(NamedTuple):
-    """What a replica starts from."""
+    """The stored state from which a replica starts."""
 
     identity: ReplicaIdentity
     membership: Membership
@@ -141,7 +141,7 @@ class StoredGroups(StoredStates, Protocol):
 
 
 class TimedGroups(StoredGroups, Protocol):
-    """What a running replica needs: all that is stored of its group, and the group's log time."""
+    """The store as a running replica sees it: its group's log and state, and the group's log time."""
 
     @property
     def log_times(self) -> LogTimes:

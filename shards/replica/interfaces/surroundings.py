@@ -30,7 +30,7 @@ class Clock(Protocol):
 
 
 class Usage(Protocol):
-    """The use that the node's process makes of its computer."""
+    """The resource usage of the node's process."""
 
     def describe(self, groups: int) -> dict[str, Any]:
         """Returns plain values by name. ``groups`` is the number of replicas on this node."""
@@ -62,11 +62,11 @@ class Process(Protocol):
     """The process that the engine runs in, as operators and other nodes see it. All values are plain."""
 
     def usage(self, groups: int) -> dict[str, Any] | None:
-        """What the process uses of its computer; None if that is not known. ``groups`` is the number of
+        """The resource usage of the process; None if it is not known. ``groups`` is the number of
         replicas on this node."""
 
     def report(self) -> dict[str, Any]:
-        """What it says about itself in a support bundle."""
+        """Its description in a support bundle."""
 
     def condition(self) -> dict[str, Any]:
         """Its present condition, for dashboards."""
@@ -75,10 +75,10 @@ class Process(Protocol):
         """The database that keeps the cluster's data, and the processes on it; None if disks keep it."""
 
     def client(self, connection: int) -> str:
-        """What the client of a connection calls itself."""
+        """The name that a connection's client has given itself."""
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """What primitives use in the groups that this node leads, for quotas. See
+        """The usage of primitives in the groups that this node leads, for quotas. See
         ``shards/node/namespace_use.py``."""
 
 

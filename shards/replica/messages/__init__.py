@@ -1,4 +1,4 @@
-"""What leaves a node, and the bytes of it.
+"""A node's outgoing messages, and their encoding.
 
 - ``outbox.py``: collects what a round sends to peers and clients
 - ``congestion.py``: reads that wait until their answers can leave

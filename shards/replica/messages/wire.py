@@ -40,7 +40,7 @@ class PeerFrameKind:
     PING: Final = 6
     """Sent when there is nothing else to send, as a sign of life."""
     JOIN: Final = 7
-    """What a node tells about itself that wants to be admitted, see ``membership.py``."""
+    """A new node's request to be admitted, see ``membership.py``."""
     ADMITTED: Final = 8
     """The reply to JOIN."""
     PIECE: Final = 9

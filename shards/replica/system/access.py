@@ -1,4 +1,4 @@
-"""Who may do what: users with their roles and tokens, as group 0 keeps them, and how rights are decided.
+"""Access control: users with their roles and tokens, as group 0 keeps them, and how rights are decided.
 
 A right includes the lower ones. A role grants it for primitives by namespace, type and name. A grant without
 any of these is one for everything, which operating the cluster needs.
@@ -15,7 +15,7 @@ from quorate.primitives.wire.codec import pack, unpack
 
 
 class Right:
-    """What a role permits. Never renumber: they are in logs."""
+    """The rights that a role can grant. Never renumber: they are in logs."""
 
     NONE: Final = 0
     READ: Final = 1
@@ -47,7 +47,7 @@ class Grant(NamedTuple):
 
     @property
     def scope(self) -> tuple[Any, ...]:
-        """What the right is for. A role has one right for each scope."""
+        """The primitives that the right covers. A role has one right for each scope."""
         return self[1:]
 
     @property
@@ -75,7 +75,7 @@ EVERYTHING: Final = Grant(Right.ADMIN, None, ANY_TYPE, "", True)
 
 
 class Token(NamedTuple):
-    """What the cluster keeps of a token: never the token itself."""
+    """The cluster's record of a token, which never includes the token itself."""
 
     id: str
     """The public part of the token."""
@@ -119,7 +119,8 @@ class Access(NamedTuple):
         return at is not None and at <= now_s
 
     def grants_of(self, user: str) -> tuple[Grant, ...] | None:
-        """What a user's roles permit; None if there is no such user. Roles that do not exist permit nothing.
+        """The grants of a user's roles; None if there is no such user. Roles that do not exist permit
+        nothing.
         """
         roles = self.users.get(user)
         if roles is None:
@@ -138,7 +139,7 @@ NO_ACCESS: Final = Access(False, {}, {}, {})
 
 
 def digest_of(access: Access) -> bytes:
-    """What is equal at two nodes if they know the same users, roles and tokens."""
+    """A hash that is equal at two nodes if they know the same users, roles and tokens."""
     known = [access.is_on, *(sorted(one.items()) for one in (access.users, access.roles, access.expires))]
     return sha256(repr([known, sorted(access.tokens)]).encode()).digest()
 

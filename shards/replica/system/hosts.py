@@ -1,6 +1,6 @@
-"""Which nodes share a computer. ``serve --processes`` calls them ``n1``, ``n1+2``, ``n1+3`` and so on.
+"""Tells which nodes share a host. ``serve --processes`` calls them ``n1``, ``n1+2``, ``n1+3`` and so on.
 
-Users' names have no ``+``. So the name tells a node's computer from its admission on, and never changes it.
+Users' names have no ``+``. So the name tells a node's host from its admission on, and never changes it.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ NAME_TAKEN: Final = "was lost, and a new node has taken its name"
 
 
 def computer_of(name: str) -> str:
-    """The name of the first node on the same computer."""
+    """The name of the first node on the same host."""
     return name.partition("+")[0]
 
 
-def process_name(computer: str, number: int) -> str:
-    """The name of a computer's node, counted from 1."""
-    return computer if number == 1 else f"{computer}+{number}"
+def process_name(host: str, number: int) -> str:
+    """The name of a host's node, counted from 1."""
+    return host if number == 1 else f"{host}+{number}"
 
 
 def suffix_of(name: str) -> str:
-    """``+k`` for a computer's node *k*, which is also the name of its directory. Empty for the first."""
+    """``+k`` for a host's node *k*, which is also the name of its directory. Empty for the first."""
     return name.removeprefix(computer_of(name))
 
 
-def members_by_computer(state: ClusterState) -> dict[str, list[Member]]:
+def members_by_host(state: ClusterState) -> dict[str, list[Member]]:
     """All members."""
     found: dict[str, list[Member]] = {}
     for node, member in state.members.items():
@@ -37,7 +37,7 @@ def members_by_computer(state: ClusterState) -> dict[str, list[Member]]:
 
 
 def with_its_processes(state: ClusterState, member: Member) -> list[Member]:
-    """The member, and if it is the first of its computer, the others there."""
+    """The member, and if it is the first of its host, the others there."""
     name = state.shard_map.nodes[member.node].name
-    others = members_by_computer(state).get(name, [])
+    others = members_by_host(state).get(name, [])
     return [member, *[one for one in others if one.node != member.node]]

@@ -1,4 +1,4 @@
-"""What a node knows of its cluster: the state of group 0, as the node's own replica has applied it."""
+"""A node's view of its cluster: the state of group 0, as the node's own replica has applied it."""
 
 from __future__ import annotations
 

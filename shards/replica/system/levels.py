@@ -27,7 +27,7 @@ class Levels(NamedTuple):
 OWN_LEVELS: Final = Levels(LEVEL_MIN, LEVEL)
 """The levels that this release knows."""
 FORMER_LEVELS: Final = Levels(LEVEL_MIN, LEVEL_MIN)
-"""Those of a release that does not tell its levels."""
+"""The levels of a release that does not announce any."""
 
 
 def obstacle_to_level(

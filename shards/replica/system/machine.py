@@ -41,7 +41,7 @@ SLOT_TABLE: Final = 3
 """Table with ``SLOTS_A_ROW`` slots a row: the group and the epoch of each, 4 bytes each."""
 MEMBERS: Final = 4
 """By node: state, the node that it takes over, and labels. Nodes without a row are active."""
-FOUNDERS: Final = 5
+INITIAL_REPLICAS: Final = 5
 """By group: the replicas that it started with, if others replaced some since."""
 MOVES: Final = 6
 """By move: source, target and slots."""
@@ -100,7 +100,7 @@ class SystemMachine(Machine):
 
     @property
     def state(self) -> ClusterState | None:
-        """The state at the last ``STATE`` query; None before the cluster is founded."""
+        """The state at the last ``STATE`` query; None before the cluster has formed."""
         return self._reader.state
 
     @property
@@ -113,7 +113,7 @@ class SystemMachine(Machine):
         """Applies an internal record."""
         self._reader.touch(op, args)
         if op == SystemOp.FOUND:
-            return self._found(ctx, args, body)
+            return self._bootstrap(ctx, args, body)
         if op == SystemOp.NODE:
             return self._node(ctx, args)
         facts = _facts(ctx)
@@ -148,14 +148,14 @@ class SystemMachine(Machine):
         return Code.BAD_REQUEST, b"unknown operation"
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Updates :attr:`state`, or returns ``CONDITION`` before the cluster is founded."""
+        """Updates :attr:`state`, or returns ``CONDITION`` before the cluster has formed."""
         if op != SystemOp.STATE:
             return Code.BAD_REQUEST, b"unknown operation"
         return (Code.OK if self._reader.read(view) else Code.CONDITION), b""
 
-    # --- Founding -----------------------------------------------------------------------------------
+    # --- Bootstrap ----------------------------------------------------------------------------------
 
-    def _found(self, ctx: Context, args: list[Any], body: bytes) -> Result:
+    def _bootstrap(self, ctx: Context, args: list[Any], body: bytes) -> Result:
         if _facts(ctx) is not None:
             return OK
         cluster_id, salt, group_count, replicas = args[:4]
@@ -212,7 +212,7 @@ class SystemMachine(Machine):
         for at in range(U32.size, U32.size + count * _SLOT.size, _SLOT.size):
             group, replica = _SLOT.unpack_from(body, at)
             _save_placed(ctx, GroupId(group), (PlacedReplica(ReplicaId(replica), NodeId(node)),))
-            ctx.table(FOUNDERS).put(U32.pack(group), pack([replica]))
+            ctx.table(INITIAL_REPLICAS).put(U32.pack(group), pack([replica]))
         slots = body[U32.size + count * _SLOT.size :]
         for start in range(0, SLOTS, SLOTS_A_ROW):
             row = slots[start * _SLOT.size : (start + SLOTS_A_ROW) * _SLOT.size]
@@ -311,7 +311,7 @@ class SystemMachine(Machine):
             return _refused(f"a node would have two replicas of group {group}")
         if not any(one.role == ReplicaRole.VOTER for one in placed):
             return _refused(f"group {group} would have no voter")
-        founders = ctx.table(FOUNDERS)
+        founders = ctx.table(INITIAL_REPLICAS)
         if founders.get(U32.pack(group)) is None:
             founders.put(U32.pack(group), pack([one.replica for one in present]))
         _save_placed(ctx, GroupId(group), tuple(placed))
@@ -332,7 +332,7 @@ class SystemMachine(Machine):
         ]
         group = GroupId(facts.next_group)
         _save_placed(ctx, group, tuple(placed))
-        ctx.table(FOUNDERS).put(U32.pack(group), pack([one.replica for one in placed]))
+        ctx.table(INITIAL_REPLICAS).put(U32.pack(group), pack([one.replica for one in placed]))
         _save(ctx, facts._replace(
             version=facts.version + 1, next_group=group + 1, next_replica=facts.next_replica + len(nodes)
         ))
@@ -349,7 +349,7 @@ class SystemMachine(Machine):
         if any(group in move[1:3] for move in _moves(ctx).values()):
             return _refused(f"slots are on their way from or to group {group}")
         ctx.table(GROUPS).delete(key)
-        ctx.table(FOUNDERS).delete(key)
+        ctx.table(INITIAL_REPLICAS).delete(key)
         _save(ctx, facts._replace(version=facts.version + 1))
         return OK
 
@@ -442,7 +442,7 @@ def _raised(ctx: Context, facts: _Facts, level: int) -> _Facts:
 
 def _counted(ctx: Context, facts: _Facts, level: int) -> _Facts:
     """Adds the counters and settings that level 2 needs. Until then no node, group or replica has changed, so
-    the placements still show how the cluster was founded."""
+    the placements still show how the cluster was bootstrapped."""
     last = next(iter(ctx.table(NODES).scan(reverse=True)), None)
     next_node = 1 if last is None else int.from_bytes(last[0], "big") + 1
     nodes = sum(1 for _ in ctx.table(NODES).scan())
@@ -503,7 +503,7 @@ def _decode_move(number: int, row: bytes) -> SlotMove:
     return SlotMove(number, GroupId(source), GroupId(target), slots)
 
 
-def _founders_of(row: bytes) -> tuple[ReplicaId, ...]:
+def _initial_replicas_of(row: bytes) -> tuple[ReplicaId, ...]:
     return tuple(ReplicaId(number) for number in unpack(row))
 
 
@@ -555,7 +555,7 @@ class _Reader:
             self._touched.add(SYSTEM_GROUP)
 
     def read(self, view: View) -> bool:
-        """Updates ``state`` and ``changed``. False before the cluster is founded."""
+        """Updates ``state`` and ``changed``. False before the cluster has formed."""
         facts = _facts(view)
         if facts is None:
             return False
@@ -563,7 +563,9 @@ class _Reader:
         if known is None or touched is None:
             self.changed = None
             placements = {_group_of(key): _decode_placed(row) for key, row in view.view(GROUPS).scan()}
-            founders = {_group_of(key): _founders_of(row) for key, row in view.view(FOUNDERS).scan()}
+            founders = {
+                _group_of(key): _initial_replicas_of(row) for key, row in view.view(INITIAL_REPLICAS).scan()
+            }
             groups = {group: _info(group, placed) for group, placed in placements.items()}
         else:
             self.changed = frozenset(touched)
@@ -576,11 +578,11 @@ class _Reader:
                 else:
                     placements.pop(group, None)
                     groups.pop(group, None)
-                row = view.view(FOUNDERS).get(U32.pack(group))
+                row = view.view(INITIAL_REPLICAS).get(U32.pack(group))
                 if row is None:
                     founders.pop(group, None)
                 else:
-                    founders[group] = _founders_of(row)
+                    founders[group] = _initial_replicas_of(row)
         self._touched = set()
         nodes = {
             NodeId(node.id): node for node in (_node_of(unpack(row)) for _, row in view.view(NODES).scan())

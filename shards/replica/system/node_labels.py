@@ -1,4 +1,4 @@
-"""What the labels of nodes say besides what users set: their machines, and where else they serve.
+"""The labels that nodes set by themselves: their state machines, and their further endpoints.
 
 A node that has the versions 1 and 2 of the machine ``Auction`` has the label ``machine:Auction=1,2``, by
 which leaders know what all nodes can run. One that serves clients of another protocol has a label such as

@@ -1,6 +1,6 @@
 """The protocols that can order the logs of the data groups. Group 0 always uses Raft.
 
-A cluster keeps the protocol that it was founded or restored with.
+A cluster keeps the protocol that it was bootstrapped or restored with.
 """
 
 from __future__ import annotations

@@ -21,18 +21,18 @@ from quorate.shards.replica.system.records import state_query
 from quorate.shards.replica.system.state import ClusterState
 
 LEVEL_UNKNOWN: Final = 0
-"""The level of founders that have not all connected to this node."""
+"""Stands for the level until all initial members have connected to this node."""
 _FIRST_EPOCH: Final = 1
 
 
 class Founding(NamedTuple):
-    """What the founding nodes agreed on. Node ids are 1, 2, … in the order of names."""
+    """The agreement of a new cluster's initial members. Node ids are 1, 2, … in the order of names."""
 
     nodes: tuple[NodeInfo, ...]
     groups: int
     """Data groups, besides group 0."""
     replicas: int
-    """Replicas of each data group. Group 0 has one on every founding node."""
+    """Replicas of each data group. Group 0 has one on every initial member."""
     together: bool = False
     """Whether one node should lead all groups, instead of an even share for each."""
     level: int = LEVEL_MIN
@@ -44,7 +44,7 @@ class MissingReplica(NamedTuple):
     """A replica that belongs on this node and does not exist yet."""
 
     stored: StoredReplica
-    """What it starts from."""
+    """Its initial state."""
     slots: list[int]
     """The first slots of its group."""
     leads_first: bool
@@ -74,16 +74,16 @@ class Placement:
         self._machine = SystemMachine()
         """That of this node's replica of group 0."""
         self._machines: Final = machines()
-        """Those of the other groups. They keep no state, so the groups share them."""
+        """The state machines of the data groups. They keep no state, so the groups share them."""
         self.changed: frozenset[GroupId] | None = None
         """The groups whose placement may have changed by the last :meth:`refresh`; None: any."""
         self._revision = -1
         self._slots: dict[GroupId, list[int]] = {}
-        """The slots that each group got when the cluster was founded, while replicas are being created."""
+        """The slots that each group got at bootstrap, while replicas are being created."""
 
-    def form(self, founding: Founding) -> StoredReplica:
-        """Takes the founders' agreement, and returns what this node's replica of group 0 starts from."""
-        self._system_nodes = {ReplicaId(node.id): node.id for node in founding.nodes}
+    def form(self, initial: Founding) -> StoredReplica:
+        """Takes the initial members' agreement, and returns this node's new replica of group 0."""
+        self._system_nodes = {ReplicaId(node.id): node.id for node in initial.nodes}
         return _new_replica(SYSTEM_GROUP, ReplicaId(self.node), tuple(self._system_nodes))
 
     def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> StoredReplica:
@@ -147,10 +147,10 @@ class Placement:
             placements = state.placements.get(group, ())
             mine = [placed.replica for placed in placements if placed.node == self.node]
             if mine and group not in groups:
-                founders = state.founders_of(group)
-                stored = _new_replica(group, mine[0], founders if mine[0] in founders else ())
+                voters = state.initial_replicas_of(group)
+                stored = _new_replica(group, mine[0], voters if mine[0] in voters else ())
                 slots = self._first_slots(state, group)
-                found.append(MissingReplica(stored, slots, mine[0] == founders[0]))
+                found.append(MissingReplica(stored, slots, mine[0] == voters[0]))
         self._slots.clear()
         return found
 
@@ -159,15 +159,15 @@ class Placement:
         if not 0 < group <= state.founded_groups:
             return []
         if not self._slots:
-            founded = [GroupId(number) for number in range(1, state.founded_groups + 1)]
-            self._slots = {number: [] for number in founded}
-            for slot, owner in enumerate(rebalance([None] * SLOTS, founded)):
+            numbers = [GroupId(number) for number in range(1, state.founded_groups + 1)]
+            self._slots = {number: [] for number in numbers}
+            for slot, owner in enumerate(rebalance([None] * SLOTS, numbers)):
                 self._slots[owner].append(slot)
         return self._slots[group]
 
 
 def _new_replica(group: GroupId, replica: ReplicaId, members: tuple[ReplicaId, ...]) -> StoredReplica:
-    """What a new replica starts from. One that is no founder of its group starts without knowing any member:
+    """The stored form of a new replica. Unless it is one of its group's initial voters, it knows no member:
     it learns them from the log, or from a snapshot."""
     return StoredReplica(
         ReplicaIdentity(group, replica), Membership(incoming=members), HardState(), Index(0), _FIRST_EPOCH

@@ -33,8 +33,8 @@ _ID_BYTES: Final = 10
 
 
 class Kind:
-    """What a quota can limit. The names are in records of group 0, and are options of ``quorate quota
-    set``."""
+    """The resources that a quota can limit. The names are in records of group 0, and are options of ``quorate
+    quota set``."""
 
     KEYS: Final = "keys"
     BYTES: Final = "bytes"
@@ -44,13 +44,13 @@ class Kind:
 
 KINDS: Final = (Kind.KEYS, Kind.BYTES, Kind.WAITING, Kind.WATCHES)
 STORING: Final = (Kind.KEYS, Kind.BYTES)
-"""Those that stop calls which may store something."""
+"""The quotas that stop calls which may store something."""
 MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `compact`)"
 REMEDIES: Final[Mapping[str, str]] = {
     Kind.KEYS: "remove some", Kind.BYTES: MAKES_ROOM,
     Kind.WAITING: "try again when fewer wait", Kind.WATCHES: "end some",
 }
-"""What makes room."""
+"""The remedy, for messages."""
 
 
 class Over(NamedTuple):

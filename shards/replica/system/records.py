@@ -77,14 +77,15 @@ def node_row(node: NodeInfo) -> list[Any]:
     return [node.id, node.name, node.client_address, node.peer_address, node.store_id]
 
 
-def found_record(
+def bootstrap_record(
     cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
     level: int = LEVEL_MIN, ordering: str = RAFT,
 ) -> bytes:
-    """Encodes the record that founds a cluster, with ``groups`` data groups of ``replicas`` replicas each."""
+    """Encodes the record that bootstraps a cluster, with ``groups`` data groups of ``replicas`` replicas
+    each."""
     rows = [node_row(node) for node in nodes]
     extra: list[Any] = [together, level] if level > LEVEL_MIN else [True] if together else []
-    if ordering != RAFT:  # All founders have asked for it, so they know its level.
+    if ordering != RAFT:  # All initial members have asked for it, so they know its level.
         extra = [together, max(level, LEVEL_OF_ORDERINGS), ordering]
     return _record(SystemOp.FOUND, [cluster_id, salt, groups, replicas, *extra], pack(rows))
 

@@ -25,7 +25,7 @@ GROUPS_NAMED_MAX: Final = 8
 
 
 class NodeState:
-    """What the cluster wants of a node. Never renumber."""
+    """The desired state of a node. Never renumber."""
 
     ACTIVE: Final = 0
     SPARE: Final = 1
@@ -43,7 +43,7 @@ NODE_STATES: Final = {
 
 
 class ReplicaRole:
-    """What a replica should be. Never renumber."""
+    """The desired role of a replica. Never renumber."""
 
     VOTER: Final = 0
     LEARNER: Final = 1
@@ -125,7 +125,7 @@ class ClusterState(NamedTuple):
     next_group: int
     next_move: int
     founded_groups: int
-    """Groups 1 to this one got their slots when the cluster was founded. Later groups start without any."""
+    """Groups 1 to this one got their slots at bootstrap. Later groups start without any."""
     moves: Mapping[int, SlotMove]
     settings: Mapping[str, Any]
     next_node: int = 0
@@ -135,7 +135,7 @@ class ClusterState(NamedTuple):
     former_level: int = LEVEL_MIN
     """The level of log entries that carry none: the cluster's level before it was raised to 5."""
 
-    def founders_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
+    def initial_replicas_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
         """The replicas that the group started with. Each of them starts as a voter, all others as learners.
         """
         found = self.founders.get(group)

@@ -26,7 +26,7 @@ class Timing(NamedTuple):
 
     @property
     def patience(self) -> float:
-        """The factor for time limits that include round trips between nodes, or an election."""
+        """The factor for timeouts that include round trips between nodes, or an election."""
         return self.election_ms / ELECTION_MS
 
     def objection(self) -> str:

@@ -1,4 +1,4 @@
-"""What a node counts, times and remembers while it serves. ``shards/frontends/monitoring`` shows it.
+"""The counters, timings and recent events of a node. ``shards/frontends/monitoring`` shows them.
 
 - ``counts.py``: calls by type and outcome, and how long they took
 - ``busiest.py``: samples of calls, to find out what keeps the node busy

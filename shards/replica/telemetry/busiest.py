@@ -1,6 +1,6 @@
 """Finds out which primitives, keys and clients keep a node busy.
 
-It takes one call from every few rounds, and counts it for all calls of these rounds. So the figures are
+It takes one call from every few rounds, and counts it for all calls of these rounds. So the counts are
 estimates, which are close where it matters: with many calls.
 """
 
@@ -16,7 +16,7 @@ from quorate.primitives.wire.records import Command, CommandBatch, Query
 from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 
 WINDOW_US: Final = 10_000_000
-"""The figures are those of the last one to two windows."""
+"""The counts cover the last one to two windows."""
 ROUNDS: Final = 8
 """One call is taken in so many rounds."""
 KINDS_MAX: Final = 10_000
@@ -24,7 +24,7 @@ KINDS_MAX: Final = 10_000
 
 
 class Sampled(NamedTuple):
-    """What calls have in common that are counted together."""
+    """The key by which sampled calls are counted."""
 
     group: GroupId
     type: int
@@ -40,11 +40,11 @@ class Sampled(NamedTuple):
 class Busiest:
     """The samples of one node."""
 
-    __slots__ = ("_began_us", "_counts", "_draw", "_former", "_window")
+    __slots__ = ("_began_us", "_counts", "_draw", "_previous", "_window")
 
     def __init__(self) -> None:
         self._counts: dict[Sampled, int] = {}
-        self._former: dict[Sampled, int] = {}
+        self._previous: dict[Sampled, int] = {}
         self._window = -1
         self._began_us = -1
         self._draw = 1
@@ -87,14 +87,14 @@ class Busiest:
             self._began_us = now_us
         window = now_us // WINDOW_US
         if window != self._window:
-            self._former = self._counts if window == self._window + 1 else {}
+            self._previous = self._counts if window == self._window + 1 else {}
             self._counts = {}
             self._window = window
 
     def lately(self, now_us: int) -> tuple[dict[Sampled, int], float]:
         """How many calls there were, by what they have in common, and in how many seconds."""
         self._roll(now_us)
-        found = dict(self._former)
+        found = dict(self._previous)
         for sampled, count in self._counts.items():
             found[sampled] = found.get(sampled, 0) + count
         return found, max(1, min(now_us - self._began_us, WINDOW_US + now_us % WINDOW_US)) / 1_000_000

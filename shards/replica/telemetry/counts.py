@@ -1,4 +1,4 @@
-"""What a node counts and times while it serves.
+"""The counters and timings of a node.
 
 The counts are plain integers. The metrics are made from them when an operator asks. The clock is read once
 for all calls that are answered together.
@@ -105,7 +105,7 @@ class Counts:
         self._answered: list[_Served] = []
         """The queries that were answered since then."""
         self._joining: _Served | None = None
-        """Those that the next one may join."""
+        """The calls that the next one may be counted with."""
         self._bucket, self._above_us, self._up_to_us = 0, -1, BOUNDS_US[0]
         """The bucket of the last duration, and its bounds: the next one mostly belongs there, too."""
         self._settled = 0

@@ -1,4 +1,4 @@
-"""What a node remembers of its last minutes, for the dashboards: what happened, and its load in each second.
+"""A node's last minutes, for the dashboards: its events, and its load in each second.
 
 It is in memory only, and has no name, key or value of users.
 """
@@ -104,7 +104,7 @@ class Journal:
         before, self._state = self._state, state
         if before is None or before is state:
             return
-        nodes, former = state.shard_map.nodes, before.shard_map.nodes
+        nodes, previous = state.shard_map.nodes, before.shard_map.nodes
         for node, member in state.members.items():
             known = before.members.get(node)
             if known is None:
@@ -113,7 +113,7 @@ class Journal:
                 self.add(now_ms, "state", node=nodes[node].name, state=NODE_STATES[member.state])
         for node in before.members:
             if node not in state.members:
-                self.add(now_ms, "removed", node=former[node].name)
+                self.add(now_ms, "removed", node=previous[node].name)
         for move in state.moves.values():
             if move.id not in before.moves:
                 self.add(

@@ -115,6 +115,6 @@ def _name(type_: int, op: int, *, is_query: bool) -> str:
     """The type and the operation, as in ``map put``."""
     try:
         operation = query(type_, op) if is_query else command(type_, op)
-    except Refused:  # A former leader of another release has logged it.
+    except Refused:  # A previous leader with another release has logged it.
         return NAMES.get(type_, str(type_))
     return f"{NAMES[type_]} {operation.name.lower()}"

@@ -67,7 +67,7 @@ class CacheDirectory:
 
     def note_seen(self, seen: Record) -> None:
         """Keeps a record's name for the next start, without a sync. Raises :class:`StoreFailed`, also if the
-        directory is gone: a standby at rest would otherwise notice that only when it takes over."""
+        directory is gone: an idle standby would otherwise notice that only when it takes over."""
         if not is_cache(self.path) or (self._opened is not None and not (self.path / "rows").is_dir()):
             raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
         content = _SEEN.pack(seen.seq, seen.writer, seen.cluster)

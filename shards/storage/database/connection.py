@@ -1,4 +1,4 @@
-"""One connection to the primary server of PostgreSQL, on which every statement has a time limit."""
+"""One connection to the primary server of PostgreSQL, on which every statement has a timeout."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Connection:
     """
 
     def __init__(self, url: str, patience_s: float) -> None:
-        """``patience_s``: the time limit of a statement. It doubles for one that exceeds it, so that a slow
+        """``patience_s``: the timeout of a statement. It doubles for one that exceeds it, so that a slow
         database is still usable. Raises :class:`BadUrl`."""
         self._parameters: Final = parse_url(url)
         self.place = place_of(self._parameters)
@@ -160,16 +160,18 @@ class Connection:
                     self._shut_down()
 
     def _watch_primary(self) -> None:
-        """A host that fails says nothing. Waiting for the statement's time limit would end leases."""
+        """A host that fails says nothing. Waiting for the statement's timeout would end leases."""
         while not self._closed.wait(_WATCH_S):
-            former = self._primary
-            if former is None or self._is_answering():
+            previous = self._primary
+            if previous is None or self._is_answering():
                 continue
             with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
-                if found := find_primary(self._parameters, former.timeline, former.place, self._is_answering):
+                if found := find_primary(
+                    self._parameters, previous.timeline, previous.place, self._is_answering
+                ):
                     found.connection.close()
                     with self._lock:
-                        if found.started != former.started and self._primary is former:
+                        if found.started != previous.started and self._primary is previous:
                             self._successor = found.place
                             self._shut_down()
             self._closed.wait(ROUND_S - _WATCH_S)

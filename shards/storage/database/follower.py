@@ -32,7 +32,7 @@ class Caches(Protocol):
     """Where a follower keeps its cache."""
 
     def new_store(self) -> RocksStore:
-        """Discards the former store, and opens an empty one. Raises :class:`StoreFailed`."""
+        """Discards the previous store, and opens an empty one. Raises :class:`StoreFailed`."""
 
     async def sleep(self, duration_ms: int) -> None:
         """Waits."""
@@ -143,7 +143,7 @@ class Follower:
     async def _take(self, record: Record) -> None:
         self._saw(record)
         if self.last is not None and record.writer != self.last.writer:
-            self._bodies, self.has_resigned = [], False  # The former writer may have died within a message.
+            self._bodies, self.has_resigned = [], False  # The previous writer may have died within a message.
         if self.cache is not None:
             self.cache.written_bytes += len(record.body) + RECORD_BYTES
         if record.body:

@@ -33,6 +33,6 @@ class Growth:
         samples.append((now_ms, entered_bytes, size))
         while samples[0][0] < now_ms - VACUUM_MS:
             samples.popleft()
-        _, former_bytes, former_size = samples[0]
-        self.recent_bytes = max(self.recent_bytes, entered_bytes - former_bytes)
-        self.is_growing = size > former_size
+        _, earlier_bytes, earlier_size = samples[0]
+        self.recent_bytes = max(self.recent_bytes, entered_bytes - earlier_bytes)
+        self.is_growing = size > earlier_size

@@ -58,7 +58,7 @@ class Record(NamedTuple):
 
 
 class Report(NamedTuple):
-    """What a process says about itself, about once a second."""
+    """A process's description of itself, which it writes about once a second."""
 
     id: bytes
     """16 bytes, drawn at its start."""

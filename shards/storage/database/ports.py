@@ -1,4 +1,4 @@
-"""What a process tells the others, mainly so that standbys can pass connections on to it."""
+"""The endpoints that a process announces, mainly so that standbys can pass connections on to it."""
 
 from __future__ import annotations
 
@@ -48,5 +48,5 @@ class Ports(NamedTuple):
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:
-    """The name of a port for etcd. ``is_advertised``: of its address behind a port mapping."""
+    """The service name of an etcd API endpoint. ``is_advertised``: of its address behind a port mapping."""
     return f"{'advertised ' if is_advertised else ''}etcd {namespace}".strip()

@@ -63,7 +63,7 @@ WHERE (pronamespace = place.oid AND proname ~ '^journal_(format|begin|first|appe
 HAVING count(*) > 0
 """
 """The statements that would give the role the rights that it lacks."""
-_FORMER: Final = b"""
+_CHECK_FORMAT_1: Final = b"""
 SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
         AND NOT pg_has_role(relowner, 'USAGE')),
@@ -165,7 +165,7 @@ class PostgresJournal:
         return self._check_format_1() if found == 1 else found
 
     def _check_format_1(self) -> int:
-        [[is_owner, names_itself]] = self._ask(_FORMER)
+        [[is_owner, names_itself]] = self._ask(_CHECK_FORMAT_1)
         if is_owner != _YES:
             raise Refused(
                 f"{self._where} has format 1, for which the role must own the schema and its tables: use "
@@ -173,7 +173,7 @@ class PostgresJournal:
             )
         if names_itself == _YES:
             return 1
-        if not self.migrate():  # Its functions would use the schema that has its former name.
+        if not self.migrate():  # Its functions would use the schema that has its old name.
             raise JournalError(f"{self._where} was renamed; its conversion waits for a dump or a lock")
         return self._check()
 

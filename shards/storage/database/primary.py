@@ -1,6 +1,6 @@
 """Finds the server that accepts writes, among the hosts of a URL.
 
-libpq would try one host after the other, so a silent one would cost its whole time limit. It would also
+libpq would try one host after the other, so a silent one would cost its whole timeout. It would also
 believe what a pooler remembers of a server's role. This module dials all hosts at once, and asks each server.
 """
 
@@ -35,7 +35,7 @@ _TRIES_MAX: Final = 8
 """At a time, for one host."""
 _OTHERS_S: Final = 0.15
 """After a primary has answered, the other hosts have this time to show a later timeline. A process that
-knows no timeline yet gives them ``CONNECT_S``, since it could not tell a former primary."""
+knows no timeline yet gives them ``CONNECT_S``, since it could not tell a previous primary."""
 _POLL_S: Final = 0.05
 _ASK: Final = b"""
 SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
@@ -222,7 +222,7 @@ def _dial(address: Parameters, known: int) -> Primary:
         timeline, info = int(file, 16), connection.info
         if timeline < known:
             raise JournalError(
-                f"it is on timeline {timeline}, not {known}, and so may be a former primary; if it was "
+                f"it is on timeline {timeline}, not {known}, and so may be a previous primary; if it was "
                 "restored or upgraded, stop all processes and run `quorate recover --database`"
             )
         place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
@@ -252,7 +252,7 @@ def _connect(address: Parameters) -> psycopg.Connection[Any]:
 
 
 def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
-    """Runs ``_ASK`` within a time limit: a pooler accepts connections while its server is away."""
+    """Runs ``_ASK`` with a timeout: a pooler accepts connections while its server is away."""
     limit_s = max(CONNECT_S, float(address["connect_timeout"]))
     end_s, results = time.monotonic() + limit_s, []
     try:

@@ -2,7 +2,7 @@
 ``recover``.
 
 The records are marked as unfinished, except the last. So no process takes over from a part of the copy, or
-from the former contents after an interruption.
+from the old contents after an interruption.
 """
 
 from __future__ import annotations

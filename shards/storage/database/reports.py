@@ -1,4 +1,4 @@
-"""What the reports of the processes say: which one is active, and what another lacks to succeed it."""
+"""Reads from the processes' reports which one is active, and what another lacks to succeed it."""
 
 from __future__ import annotations
 

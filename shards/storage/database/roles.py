@@ -85,7 +85,7 @@ LOG_TAIL_ENTRIES: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class RoleSettings:
-    """What a process calls itself, and how it acts. Tests use smaller sizes."""
+    """The name and the settings of a process. Tests use smaller sizes."""
 
     name: str
     address: str
@@ -113,7 +113,7 @@ class Stopping(Exception):
 
 
 class Host(Caches, Protocol):
-    """What runs the node. :meth:`sleep` and :meth:`wanted` raise :class:`Stopping` once the node has stopped
+    """Runs the node. :meth:`sleep` and :meth:`wanted` raise :class:`Stopping` once the node has stopped
     for good."""
 
     def start_node(self, store: ShippingStore, cluster: bytes) -> None:
@@ -198,15 +198,15 @@ class Roles:
 
     async def _report(self) -> Look:
         """Reports to the database, and looks at the journal."""
-        settings, seen, last, former = self.settings, self.follower.seen, self.follower.last, self.look
+        settings, seen, last, previous = self.settings, self.follower.seen, self.follower.last, self.look
         report = Report(
             self.id, settings.name, settings.address, self.role, settings.release, level=LEVEL,
             cluster=bytes(16) if seen is None else seen.cluster, seen=0 if seen is None else seen.seq,
             applied=0 if last is None else last.seq, ports=settings.ports,
         )
-        gone = [] if former is None else [
-            one.id for one in former.reports
-            if one.silent_ms > FORGET_MS and one.id != self.id and not is_ahead(one, former.head)
+        gone = [] if previous is None else [
+            one.id for one in previous.reports
+            if one.silent_ms > FORGET_MS and one.id != self.id and not is_ahead(one, previous.head)
         ]
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)

@@ -40,7 +40,7 @@ class Cache:
         self.copy_bytes = 0
         """The size of the last whole copy."""
         self.written_bytes = 0
-        """What has entered the journal since that copy ended."""
+        """The bytes that have entered the journal since that copy ended."""
 
 
 class Message:
@@ -138,7 +138,7 @@ class ShippingStore:
             return True
         self._add(steps.Copied(self._copied), ENDS_COPY)
         cache = self.cache
-        # The journal keeps the former copy until the next one is whole. After a large deletion, hurry.
+        # The journal keeps the previous copy until the next one is whole. After a large deletion, hurry.
         has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
         cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
         self._position, cache.copy_bytes = None, self._copied
@@ -150,7 +150,7 @@ class ShippingStore:
         return len(data)
 
     def noted(self, at: int, data: bytes) -> None:
-        """Ships a note of log time. A node notes the time several times a second, even at rest. That shows
+        """Ships a note of log time. A node notes the time several times a second, even when idle. That shows
         standbys that its engine runs, and lets a copy go on without writes."""
         self.cache.notes.write(at, data)
         self.ship(steps.Note(at, data), 0 if at else self._slice_bytes)

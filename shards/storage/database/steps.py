@@ -21,7 +21,7 @@ NODE_NAME: Final = "database"
 """The name of the node that the processes run in turn."""
 BODY_BYTES: Final = 1 << 20
 RECORD_BYTES: Final = 160
-"""What a record takes in the database besides its body."""
+"""The size of a record in the database, without its body."""
 LAST: Final = b"\0"
 MORE: Final = b"\1"
 BATCH: Final = 0
@@ -43,7 +43,7 @@ class Note(msgspec.Struct, tag=1, array_like=True):
 
 
 class Identity(msgspec.Struct, tag=2, array_like=True, frozen=True):
-    """What the small files of a data directory have. Each copy begins with it."""
+    """The contents of a data directory's small files. Each copy begins with it."""
 
     store_id: bytes
     level: int

@@ -99,7 +99,7 @@ def server_of(parameters: Mapping[str, str]) -> str:
     ports = setting(parameters, "port")
     if not all(map(_is_host, hosts.split(","))) or not all(map(_is_port, ports.split(","))):
         return "…"
-    return f"{hosts or 'this computer'}{ports and ':'}{ports}"
+    return f"{hosts or 'this host'}{ports and ':'}{ports}"
 
 
 def place_of(parameters: Mapping[str, str]) -> str:

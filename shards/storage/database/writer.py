@@ -104,7 +104,7 @@ class Writer:
         if look.timeline < self.timeline:
             raise JournalError(
                 f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
-                "be a former primary; if it was restored or upgraded, run `quorate recover --database`"
+                "be a previous primary; if it was restored or upgraded, run `quorate recover --database`"
             )
         if head.seq < self._before[0]:
             raise Deposed("the database has lost more records than this process has kept")

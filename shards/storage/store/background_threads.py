@@ -28,7 +28,7 @@ _CAN_SEE_THREADS: Final = platform.libc_ver()[0] == "glibc" and _TASKS.exists()
 """Whether RocksDB's threads can be found by name. If not, a child can never open a store after its parent
 did."""
 NICE: Final = 10
-"""Added to the nice value of compactions in a node's own process. They still get a tenth of a busy processor.
+"""Added to the nice value of compactions in a node's own process. They still get a tenth of a busy CPU.
 With 19, the only value that RocksDB itself offers, they can stand still for minutes, until RocksDB refuses
 all writes."""
 _END_S: Final = 1.0
@@ -36,7 +36,8 @@ _END_S: Final = 1.0
 
 
 class Environment(Protocol):
-    """What :class:`BackgroundThreads` uses of :class:`rocksdict.Env`: the sizes of RocksDB's thread pools."""
+    """The part of :class:`rocksdict.Env` that :class:`BackgroundThreads` uses: the sizes of RocksDB's thread
+    pools."""
 
     def set_low_priority_background_threads(self, n: int, /) -> None:
         """Threads for compactions."""

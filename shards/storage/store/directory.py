@@ -3,7 +3,7 @@
 ==============  ============================================================================
 ``lock``        locked by the process that uses the directory; contains its pid
 ``store``       the store's id, the name of its node and the cluster's feature level
-``founding``    the ids of the stores that founded the cluster, written once; after a recovery, its id too
+``founding``    the store ids of the initial members, written once; after a recovery, its id too
 ``admission``   instead of ``founding``: what the node learned when it joined its cluster
 ``removed``     why the cluster has removed this node, which never returns
 ``unfinished``  while ``quorate recover`` or ``snapshot restore`` makes the node the whole cluster
@@ -11,7 +11,7 @@
 ``damaged``     why this store must never vote again
 ``times``       how far log time has come, see ``shards/storage/store/log_times.py``
 ``rocks/``      the database
-``+2/``, …      with ``serve --processes``: the directories of the computer's further nodes
+``+2/``, …      with ``serve --processes``: the directories of the host's further nodes
 ``set-aside*``  stores that ``quorate recover`` could not use, see ``shards/storage/store/set_aside.py``
 ==============  ============================================================================
 """
@@ -185,11 +185,11 @@ class StoreDirectory:
 
     @property
     def founding(self) -> dict[str, bytes] | None:
-        """The recorded founding set: store ids by node name. None if there is none yet."""
+        """The store ids of the cluster's initial members, by node name. None if they are not recorded yet."""
         return None if self._founding is None else dict(self._founding)
 
     def record_founding(self, stores: Mapping[str, bytes]) -> None:
-        """Records the founding set, durably. It can never change: recording another one is an
+        """Records the initial members, durably. They can never change: recording others is an
         :class:`InvariantViolation`. Blocks for syncs. Raises ``OSError``."""
         if self._founding is not None:
             if self._founding != dict(stores):
@@ -201,7 +201,7 @@ class StoreDirectory:
 
     @property
     def admission(self) -> bytes | None:
-        """What the node learned when it joined its cluster; None for a founding node."""
+        """The cluster's answer when this node joined it; None for an initial member."""
         return self._admission
 
     def record_admission(self, admission: bytes) -> None:

@@ -1,10 +1,10 @@
 """How far log time has come in each group, kept for the next start of the node.
 
-A group at rest logs nothing, so its log only knows the time of its last entry. If that were all, times to
-live would begin anew whenever all nodes restart. So a node notes the log time of each group that has come to
-rest or was written, and several times a second for how long the node has run, over all its starts. After a
-start, the log time is the noted one and what the node has run since. It runs late by the time for which the
-node was down, and never early.
+A quiesced group logs nothing, so its log only knows the time of its last entry. If that were all, times to
+live would begin anew whenever all nodes restart. So a node notes the log time of each group that has quiesced
+or was written, and several times a second for how long the node has run, over all its starts. After a start,
+the log time is the noted one and what the node has run since. It runs late by the time for which the node was
+down, and never early.
 
 A note holds as long as the last entry that carries a time is the same, since later deadlines would be in
 later entries. Notes are never synced. They outlive the process, however it ends; after a power failure they

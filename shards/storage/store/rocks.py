@@ -532,7 +532,7 @@ def _set_family(options: Options, cache: Cache, write_buffer_bytes: int) -> None
     options.set_level_zero_stop_writes_trigger(48)
     options.set_max_bytes_for_level_base(128 * _MIB)
     options.set_level_compaction_dynamic_level_bytes(False)
-    # The tables of the first levels are rewritten soon. Compressing them would only cost processor time.
+    # The tables of the first levels are rewritten soon. Compressing them would only cost CPU time.
     plain, packed = DBCompressionType.none(), DBCompressionType.lz4()
     options.set_compression_per_level([plain, plain, packed, packed, packed, packed, packed])
 

@@ -53,7 +53,7 @@ class DiskSpace:
         self._now: Final = now
         self._checked_s = 0.0
         self._left = 0
-        """What was free at the last look, without what was written since."""
+        """The free bytes at the last check, less the writes since."""
         self._short_since_s: float | None = None
         """Since when there has been no room; None: there is."""
         self.gives_up = False
@@ -89,15 +89,15 @@ class DiskSpace:
             time.sleep(_WAIT_S)
         return True
 
-    def check(self, former: int) -> int:
-        """Looks at the disk, and returns the :class:`Shortage`; ``former`` is the last one. Call it several
+    def check(self, previous: int) -> int:
+        """Looks at the disk, and returns the :class:`Shortage`; ``previous`` is the last one. Call it several
         times a second."""
         free, reserve = self._look(), self.reserve
-        if former:
+        if previous:
             reserve += reserve // 4  # Otherwise the node would change its mind all the time.
         if free < self.reserve // _SEVERE_DIVISOR:
             if self._release_in_time():
-                return self.check(former)
+                return self.check(previous)
             return Shortage.SEVERE
         self._short_since_s = None
         if free < reserve:

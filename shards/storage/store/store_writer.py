@@ -52,7 +52,7 @@ class StoreWriter:
 
     @property
     def log_times(self) -> LogTimes:
-        """What the store knows of groups' log times."""
+        """The store's notes of the groups' log times."""
         return self._store.log_times
 
     def batch(self) -> Batch:

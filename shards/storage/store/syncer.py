@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 BEGIN_S: Final = 0.002
-"""The longest wait for a sync to begin: on a busy computer the thread may not get a processor."""
+"""The longest wait for a sync to begin: on a busy host the thread may not get a CPU."""
 
 
 class Durable(Protocol):

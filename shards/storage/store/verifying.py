@@ -19,7 +19,7 @@ _ROWS_A_STEP: Final = 1000
 
 
 class Part(NamedTuple):
-    """What was read of a part of the data."""
+    """The result of reading a part of the data."""
 
     part: str
     rows: int | None

@@ -66,13 +66,13 @@ def test_the_loss_of_a_node_wakes_only_the_groups_that_it_led() -> None:
     nodes = at_rest()
     lost = NODES[2]
     others = [
-        (driver, driver.rests_since_ms) for node in NODES[:2] for driver in nodes.up[node].groups.values()
+        (driver, driver.quiesced_since_ms) for node in NODES[:2] for driver in nodes.up[node].groups.values()
         if driver.leader_node != lost
     ]
     nodes.crash(lost)
     nodes.run(lambda: nodes.are_at_rest)
     assert len(others) > GROUPS
-    assert all(driver.is_resting and driver.rests_since_ms == since_ms for driver, since_ms in others)
+    assert all(driver.is_resting and driver.quiesced_since_ms == since_ms for driver, since_ms in others)
 
 
 def test_after_a_pause_a_node_goes_on_leading_the_groups_that_have_no_other_leader_yet() -> None:

@@ -28,38 +28,38 @@ def test_a_node_that_leads_sleeps_until_the_next_heartbeats_leave() -> None:
         ticks = Ticks(0, 50, heartbeat_ticks)
         for _ in range(3):
             woken(ticks)
-        ticks.plan_sleep(rests=True, leads=True)
+        ticks.plan_sleep(is_idle=True, leads=True)
         woken(ticks)
         assert ticks.number % heartbeat_ticks == 0, "they leave at the last tick before such a number"
-        ticks.plan_sleep(rests=True, leads=True)
+        ticks.plan_sleep(is_idle=True, leads=True)
         assert woken(ticks) == heartbeat_ticks
 
 
 def test_a_follower_wakes_by_itself_only_without_a_heartbeat() -> None:
     ticks = Ticks(0, 50, 2)
     assert ticks.due(99) == 1 and ticks.are_new
-    ticks.plan_sleep(rests=True, leads=False)
+    ticks.plan_sleep(is_idle=True, leads=False)
     assert not ticks.are_new
     assert ticks.wake_ms == 250
     assert ticks.due(199) == 2
-    ticks.plan_sleep(rests=True, leads=False)
+    ticks.plan_sleep(is_idle=True, leads=False)
     assert ticks.wake_ms == 350
 
 
 def test_a_busy_node_wakes_for_each_tick() -> None:
     ticks = Ticks(0, 50, 2)
     ticks.due(50)
-    ticks.plan_sleep(rests=True, leads=False)
+    ticks.plan_sleep(is_idle=True, leads=False)
     ticks.due(150)
     assert ticks.wake_ms == 200
-    ticks.plan_sleep(rests=False, leads=True)
+    ticks.plan_sleep(is_idle=False, leads=True)
     assert ticks.wake_ms == 200
 
 
 def test_events_end_the_sleep_and_its_length_is_limited() -> None:
     ticks = Ticks(0, 50, 20)
     ticks.due(50)
-    ticks.plan_sleep(rests=True, leads=True)
+    ticks.plan_sleep(is_idle=True, leads=True)
     assert ticks.is_sleeping and ticks.wake_ms == 100 + SLEPT_TICKS_MAX * 50
     ticks.end_sleep()
     assert not ticks.is_sleeping and ticks.wake_ms == 100

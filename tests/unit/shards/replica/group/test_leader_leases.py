@@ -70,14 +70,14 @@ def test_log_time_from_another_term_than_the_last_entrys_is_ignored() -> None:
 def test_the_time_of_a_rest_counts_once() -> None:
     clock = LogTime()
     clock.heard(Term(3), 500)
-    clock.rests()
-    clock.rested(100)
+    clock.quiesced()
+    clock.woke(100)
     assert clock.heard_ms == 600
-    clock.rests()
+    clock.quiesced()
     clock.heard(Term(3), 700)  # The heartbeat that ends the rest.
-    clock.rested(100)
+    clock.woke(100)
     assert clock.heard_ms == 700
-    clock.rests()
+    clock.quiesced()
     clock.heard(Term(4), 650)
-    clock.rested(100)
+    clock.woke(100)
     assert clock.heard_ms == 650

@@ -16,14 +16,14 @@ from quorate.shards.replica.group.timers import (
     ROWS_WANTED,
     TIMERS_AT_FIRST,
     TIMERS_MAX,
-    TimerTurns,
+    TimerScheduler,
     next_timer_limit,
 )
 from tests.helpers.waiting import GUARD_S
 
 
 def test_groups_get_turns_in_the_order_they_ask() -> None:
-    turns = TimerTurns()
+    turns = TimerScheduler()
     one, two = GroupId(1), GroupId(2)
     assert not turns.ask(one) and not turns.ask(two)
     assert turns.pass_on() == one

@@ -16,11 +16,11 @@ from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import (
     admit_record,
     begin_move_record,
+    bootstrap_record,
     create_group_record,
     delete_group_record,
     end_move_record,
     forget_record,
-    found_record,
     level_record,
     member_record,
     place_record,
@@ -47,7 +47,7 @@ class Cluster:
         self.machine = machines[SystemMachine.TYPE]
         self.applier = Applier(SYSTEM_GROUP, self.rows, machines)
         self.applier.initialize([])
-        self.apply(found_record(b"c" * 16, b"salt", 4, 3, NODES, together=False, level=level))
+        self.apply(bootstrap_record(b"c" * 16, b"salt", 4, 3, NODES, together=False, level=level))
 
     def apply(self, record: bytes) -> Answer:
         (answer,) = self.applier.apply(encode_entry(0, [record])).answers
@@ -132,7 +132,7 @@ def test_a_change_of_replicas_names_the_present_ones() -> None:
     assert cluster.apply(place_record(group, present, wanted)).code == Code.OK
     placed = cluster.state.placements[group]
     assert placed == (*present[1:], PlacedReplica(ReplicaId(17), NodeId(4)), leaving)
-    assert cluster.state.founders_of(group) == tuple(one.replica for one in present)
+    assert cluster.state.initial_replicas_of(group) == tuple(one.replica for one in present)
     assert "have changed meanwhile" in cluster.refusal(place_record(group, present, wanted))
 
 
@@ -203,7 +203,7 @@ def test_the_new_level_keeps_how_the_cluster_was_founded(replicas: int, together
     machines = machines_of(SYSTEM_GROUP)
     cluster.machine, cluster.applier = machines[SystemMachine.TYPE], Applier(SYSTEM_GROUP, rows, machines)
     cluster.applier.initialize([])
-    cluster.apply(found_record(b"c" * 16, b"salt", 4, replicas, NODES, together=together))
+    cluster.apply(bootstrap_record(b"c" * 16, b"salt", 4, replicas, NODES, together=together))
     cluster.apply(level_record(2))
     assert cluster.state.settings == (
         {"leaders": "together"} if together else {"replicas": 2} if replicas == 2 else {}

@@ -14,7 +14,7 @@ from quorate.router.shardmap import NodeInfo
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import Founding, Placement, machines_of
-from quorate.shards.replica.system.records import found_record, state_query
+from quorate.shards.replica.system.records import bootstrap_record, state_query
 from quorate.shards.replica.system.state import ClusterState
 from tests.helpers.local_group import MemoryRows
 
@@ -31,7 +31,7 @@ def found(groups: int, replicas: int, *, times: int = 1, together: bool = False)
     applier.initialize([])
     for time in range(times):
         id_, salt = bytes([time]) * 16, b"salt%d" % time
-        record = found_record(id_, salt, groups, replicas, list(NODES), together=together)
+        record = bootstrap_record(id_, salt, groups, replicas, list(NODES), together=together)
         applier.apply(encode_entry(time, [record]))
     assert decode_answer(applier.query(state_query())).code == Code.OK
     machine = machines[SystemMachine.TYPE]

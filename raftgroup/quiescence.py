@@ -1,15 +1,15 @@
-"""Groups at rest: if all replicas have the same log, and know it, they need neither ticks nor heartbeats.
+"""Quiesced groups: if all replicas have the same log, and know it, they need neither ticks nor heartbeats.
 
 With each heartbeat to a member that has the whole log, committed, the leader names the log's last entry. The
-member then rests: it counts no time until an election, and says so in its reply. Once all members rest, the
-host stops ticking the leader as well. Any new entry ends the rest, since the log no longer ends there.
+member then quiesces: it stops its election timer, and says so in its reply. Once all members have done so,
+the host stops ticking the leader as well. Any new entry wakes the group, since the log no longer ends there.
 
 The members trust that the leader still leads. So their host must watch the leader's host, and call
 ``Replica.leader_down`` or ``leader_silent`` when that is gone. A leader that steps down by itself campaigns
-again, or its successor makes itself known. A leader at rest may have been deposed without noticing; it
+again, or its successor makes itself known. A quiesced leader may have been deposed without noticing. It
 learns of that with the next entry or ReadIndex round, which needs a quorum as always.
 
-Replicas of releases that do not know rest ignore the offer, and their leader keeps ticking.
+Replicas of releases without quiescence ignore the offer, and their leader keeps ticking.
 """
 
 from __future__ import annotations
@@ -22,29 +22,29 @@ from quorate.raftgroup.state import State
 from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
 
 
-def may_follower_rest(s: State) -> bool:
-    """Whether the leader lets this replica rest, has logged nothing since, and was not lost."""
+def may_follower_quiesce(s: State) -> bool:
+    """Whether the leader lets this replica quiesce, has logged nothing since, and was not lost."""
     return (
-        s.rest_offer > 0 and s.rest_offer == s.log.last and s.commit == s.log.last
+        s.quiesce_offer > 0 and s.quiesce_offer == s.log.last and s.commit == s.log.last
         and s.role == Role.FOLLOWER and hears_leader(s)
     )
 
 
-def may_leader_rest(s: State, missing: Collection[ReplicaId]) -> bool:
-    """Whether all members rest except the missing ones, and those are no majority."""
+def may_leader_quiesce(s: State, missing: Collection[ReplicaId]) -> bool:
+    """Whether all members are quiesced except the missing ones, and those are no majority."""
     last = s.log.last
     if s.applied != last or s.transferee != NOBODY or s.membership.outgoing or s.id not in s.voters:
         return False
     if s.reads.joining or s.reads.rounds or s.own.match != last:
         return False
     for p in s.peers:
-        if p.rests_at != last and p.id not in missing:
+        if p.quiesced_at != last and p.id not in missing:
             return False
     return joint_index([int(p is s.own or p.id not in missing) for p in s.incoming], []) > 0
 
 
-def does_not_rest(s: State, member: ReplicaId) -> None:
-    """On a leader: a member asks for votes, so it has woken, or never knew that the group rests."""
+def member_woke(s: State, member: ReplicaId) -> None:
+    """On a leader: a member asks for votes, so it has woken, or never knew that the group is quiesced."""
     p = s.progress.get(member)
     if p is not None:
-        p.rests_at = Index(0)
+        p.quiesced_at = Index(0)
