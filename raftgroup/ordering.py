@@ -436,7 +436,7 @@ class Ordering:
 
     def may_quiesce(self, missing: Collection[ReplicaId] = ()) -> bool:
         """Whether the group needs no ticks now. On a leader: every member has the whole log, knows that, and
-        is quiesced; so does a quorum if some are ``missing``, whose nodes are down."""
+        is quiesced. A quorum is enough if some are ``missing``, whose nodes are down."""
         return False
 
     def is_quiesced(self, member: ReplicaId) -> bool:

@@ -33,8 +33,8 @@ def _send(patch: Patch, changed: Callable[[bytes, bytes], bytes | None]) -> None
     """Sends snapshots with ``changed`` rows; None leaves a row out."""
     begin = OutgoingSnapshot.__init__
 
-    def careless(self: OutgoingSnapshot, *arguments: Any) -> None:
-        begin(self, *arguments)
+    def careless(self: OutgoingSnapshot, *arguments: Any, **options: Any) -> None:
+        begin(self, *arguments, **options)
         rows = self._walk
         if rows is not None:
             made = ((key, changed(key, row)) for key, row in rows)
@@ -111,9 +111,8 @@ def _snapshot_installed_without_sessions(patch: Patch) -> None:
 def _epoch_used_again(patch: Patch) -> None:
     stage = IncomingSnapshot.__init__
 
-    def frugal(self: IncomingSnapshot, *arguments: Any) -> None:
-        group, node, message, membership, _, now_ms = arguments
-        stage(self, group, node, message, membership, 2, now_ms)
+    def frugal(self: IncomingSnapshot, *arguments: Any, epoch: int, now_ms: int) -> None:
+        stage(self, *arguments, epoch=2, now_ms=now_ms)
 
     patch.setattr(IncomingSnapshot, "__init__", frugal)
 

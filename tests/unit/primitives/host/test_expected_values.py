@@ -60,7 +60,7 @@ class Stage:
         """The stored bytes."""
         query = Query(SLOT, 1, self.map, 0, Map.TYPE, mapops.QueryOp.GET, 0, 0, [key], b"")
         (answer,) = self.node.ask([encode_query(query)])
-        return answer[comparing._ENTRY_AT :]
+        return answer[comparing.ENTRY_AT :]
 
     def replace(self, expected: Any, new: bytes = NEW, key: bytes = KEY) -> bytes:
         """The record by which an older client compares and sets the entry."""

@@ -128,7 +128,7 @@ def test_replicas_on_nodes_of_older_releases_are_compared_too(engines: Engines, 
         if node != old:
             engine.forwarding.levels[old] = Levels(1, 4)
         else:
-            engine.replica_comparisons._turn_ms = 1 << 60  # It compares nothing.
+            engine.replica_comparisons._pass_ms = 1 << 60  # It compares nothing.
     engines.write(1)
     change_row(engines, others(engines)[1])
     engines.run(WAIT_MS)
