@@ -13,7 +13,7 @@ from typing import Final
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.disk import SimStore, SimSyncer
 from quorate.bench.verify.world.faults import KINDS
-from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.invariants import GroupChecks
 from quorate.bench.verify.world.nemesis import Nemesis, Plan, draw_plan
 from quorate.primitives.errors import InvariantViolation
@@ -240,7 +240,7 @@ class BareHost:
         self.wake()
 
 
-class BareWorld(Computers[Message, BareHost]):
+class BareWorld(Hosts[Message, BareHost]):
     """A group of ``count`` replicas, one on each node, with a plan of faults."""
 
     def __init__(

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.bench.verify.world.clock import PPM
-from quorate.bench.verify.world.hosts import Computers
+from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.run import VIOLATIONS, Setting, run_seed
 from quorate.primitives.wire.ids import NodeId
 from tests.helpers.chance import TIMES
@@ -39,13 +39,13 @@ def test_every_seed_holds(setting: Setting, seeds: int) -> None:
 def test_planted_clocks_that_stop_while_their_machine_sleeps_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    set_frozen = Computers.set_frozen
+    set_frozen = Hosts.set_frozen
 
-    def asleep(self: Computers[Any, Any], node: NodeId, frozen: bool) -> None:
+    def asleep(self: Hosts[Any, Any], node: NodeId, frozen: bool) -> None:
         self.clocks[node].set_rate(1 if frozen else PPM)
         set_frozen(self, node, frozen)
 
-    monkeypatch.setattr(Computers, "set_frozen", asleep)
+    monkeypatch.setattr(Hosts, "set_frozen", asleep)
     setting = replace(READS, callers=4, clients=5, groups=1, faults=("freeze",), fault_ms=6000,
                       sessions_ms=(5000, 20_000))
     with pytest.raises(HistoryViolation, match="but must have at least"):
