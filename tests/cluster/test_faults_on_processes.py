@@ -1,4 +1,4 @@
-"""A short episode of faults on real nodes in namespaces; the long ones are ``python -m bench.processes``."""
+"""A short episode of faults on real nodes in namespaces; the long ones are ``quorate.bench.processes``."""
 
 from __future__ import annotations
 
@@ -6,13 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import trio
 
 from quorate.bench.verify.processes.client import RECORDED
 from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.faults_all import LOADED
-from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.network import CannotRun, Network, a_network
 from quorate.bench.verify.processes.report import Run, page
 from tests.helpers.waiting import GUARD_S
@@ -42,8 +40,7 @@ def test_histories_are_valid_under_faults_and_work_goes_on_after_healing(
     assert set(FAULTS) <= set(LOADED)
     kinds = [REGISTRY[name] for name in FAULTS]
     plan = Plan(1, "short", len(NAMES), kinds, RECORDED, 20.0, LONGEST, pause=PAUSE)
-    outcome = trio.run(play, plan, network, tmp_path)
-    judge(outcome, tmp_path)
+    outcome = play(plan, network, tmp_path)
     assert outcome.problems == []
     assert {one.name for one in outcome.faults} == set(FAULTS)
     found = {name: verdict["verdict"] for name, verdict in outcome.verdicts.items()}

@@ -9,8 +9,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from quorate.bench.harness.programs.arguments import count, directory, option, say, seeds
-from quorate.bench.harness.programs.ending import end_by_term
+from quorate.bench.harness.arguments import count, directory, option, say, seeds
+from quorate.bench.harness.program import end_by_term
 from tests.operators.run import Setting, run_seed
 from tests.operators.site import Broken
 from tests.operators.steps import REAL, SIMULATED

@@ -43,7 +43,7 @@ def test_an_episode_fails_if_a_failover_that_was_declared_lossless_loses_writes(
         for number in range(3):
             site.start(number)
         wait_until(lambda: site.logged("the database has lost records"))
-        monkeypatch.setattr("quorate.bench.verify.postgres.episode.WAIT_S", 0)
+        monkeypatch.setattr("quorate.bench.verify.postgres.episode.WAIT_SECONDS", 0)
 
     result = play(Theme((lose_writes,), ("--database-failover", "lossless")), ["counter"], "1", 0, tmp_path)
     assert "no write succeeds" in result.problems[0]

@@ -8,8 +8,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.launcher import CODE
 from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
-from quorate.bench.load.runs.scratch import CODE, PEER_PORTS
+from quorate.bench.harness.ports import PEER_PORTS
 
 NAMES: Final = ("n1", "n2", "n3")
 """The nodes of a cluster, unless it has another number of them."""
@@ -23,10 +24,10 @@ class Cluster:
         self.data: Final = data
         self.port: Final = port
         self.nodes: Final[dict[str, NodeProcess]] = {}
-        """Those that were started and not stopped."""
+        """The nodes that were started and not stopped."""
         self.names: Final = tuple(f"n{number}" for number in range(1, count + 1))
-        founders = (f"{name}=127.0.0.1:{self._port(name) + PEER_PORTS}" for name in self.names)
-        self._founding: Final = ["--cluster", ",".join(founders), "--groups", str(groups)]
+        members = (f"{name}=127.0.0.1:{self._port(name) + PEER_PORTS}" for name in self.names)
+        self._bootstrap: Final = ["--cluster", ",".join(members), "--groups", str(groups)]
 
     def _port(self, name: str) -> int:
         return self.port + self.names.index(name)
@@ -43,7 +44,7 @@ class Cluster:
         for name in names:
             self.nodes[name] = NodeProcess(
                 ["--name", name, "--data", str(self.data / name), "--listen", f"127.0.0.1:{self._port(name)}",
-                 *self._founding, *more],
+                 *self._bootstrap, *more],
                 self.data / f"{name}.log", code=code, folder=folder,
             )
 
@@ -53,7 +54,8 @@ class Cluster:
             self.nodes[name].wait_until_ready(seconds)
 
     def stop(self) -> None:
-        """Ends every node; those that stand still, too."""
+        """Stops every node, also frozen ones."""
+        # All get the signal before the first wait, so that they shut down in parallel.
         for node in self.nodes.values():
             node.process.send_signal(signal.SIGCONT)
             node.process.terminate()

@@ -11,32 +11,27 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Final, cast
 
-from quorate.bench.load.runs.scratch import CODE, COMMAND, environment
+from quorate.bench.harness.launcher import CODE, COMMAND, Child, environment
 
 START_SECONDS: Final = 60.0
-"""For a node to serve, on a computer that has much else to do."""
-END_SECONDS: Final = 60.0
+"""For a node to serve, even on a busy host."""
 
 
-class NodeProcess:
+class NodeProcess(Child):
     """One start of a node."""
 
     def __init__(
         self, arguments: Sequence[str], log: Path, *, until_eof: bool = True, code: Path = CODE,
         folder: Path | None = None, log_level: str = "error",
     ) -> None:
-        """``log``: its standard error is appended there. ``until_eof``: it ends with this process, however
-        that ends. ``code``: where the packages are that it runs. ``folder``: its working directory."""
-        self._log: Final = log
+        """``until_eof``: the node exits with this process, even if that is killed. ``code``: the folder with
+        the packages that it runs. ``folder``: its working directory."""
         self._output = b""
         more = ["--until-eof"] if until_eof else []
-        with log.open("ab") as errors:
-            self._log_start: Final = errors.tell()
-            self.process: Final = subprocess.Popen(
-                [*COMMAND, "serve", *arguments, "--log-level", log_level, *more],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, env=environment(code),
-                cwd=folder,
-            )
+        super().__init__(
+            [*COMMAND, "serve", *arguments, "--log-level", log_level, *more], log, stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE, env=environment(code), cwd=folder,
+        )
 
     def wait_until_ready(self, seconds: float = START_SECONDS) -> str:
         """Waits until the node serves, and returns the line that says so. Raises RuntimeError with its errors
@@ -60,28 +55,10 @@ class NodeProcess:
             self._output += data
         return self._output.rpartition(b"\n")[0].rpartition(b"\n")[2].decode()
 
-    def said(self) -> str:
-        """Its standard error so far."""
-        with self._log.open("rb") as log:
-            log.seek(self._log_start)
-            return log.read().decode(errors="replace")
-
-    def last_words(self) -> str:
-        """The last line of that."""
-        lines = self.said().strip().splitlines()
-        return lines[-1] if lines else "no message"
-
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Sends a signal, unless the node has ended. Returns the exit code. Raises subprocess.TimeoutExpired
-        after it has killed a node that did not end."""
-        if self.process.poll() is None:
-            self.process.send_signal(number)
+        """Also closes the pipes, but only after the exit: with ``until_eof``, that would stop the node."""
         try:
-            return self.process.wait(END_SECONDS)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-            raise
+            return super().end(number)
         finally:
             for pipe in (self.process.stdin, self.process.stdout):
                 if pipe is not None:

@@ -1,5 +1,5 @@
 """Where the processor time of one write goes, step by step: ``python -m quorate.bench.budget``."""
 
-from quorate.bench.harness.programs.extras import require
+from quorate.bench.harness.program import require
 
-require(__name__, "hdrh", "bench")
+require("budget", "hdrh", "bench")

@@ -7,22 +7,16 @@ table. It needs py-spy to tell the steps within the program apart.
 from __future__ import annotations
 
 import argparse
-import shlex
-import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from tempfile import gettempdir
 from typing import Final
 
 import trio
 
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.programs.arguments import count, counts, directory, new_file, number, option, say
-from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
-from quorate.bench.harness.programs.reports import Section, publish
+from quorate.bench.harness.arguments import count, counts, number, option, say
+from quorate.bench.harness.program import Program
 from quorate.bench.load.budget.profile import CannotProfile, Profiling, count_steps, find_spy
 from quorate.bench.load.budget.results import (
     ALL_STEPS,
@@ -38,12 +32,11 @@ from quorate.bench.load.budget.results import (
     Part,
     add,
 )
-from quorate.bench.load.runs.machine import describe
 from quorate.bench.load.runs.plots import Axis, Bar, Panel, bars
-from quorate.bench.load.runs.quorate_subject import product
 from quorate.bench.load.runs.results import Load, Shape
-from quorate.bench.load.runs.runner import Observer
 from quorate.bench.load.runs.summary import format_figure
+from quorate.bench.load.scenario.nodes import Nodes, nodes
+from quorate.bench.load.scenario.reports import Section, add_file_options, heading, publish
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import connect
 
@@ -53,8 +46,23 @@ START_SECONDS: Final = 2.0
 
 def main(given: Sequence[str] | None = None) -> None:
     """Runs the command line."""
-    parser = _parser()
-    arguments = parser.parse_args(given)
+    program = Program("budget", __doc__)
+    add = partial(option, program)
+    add("--callers", "callers of each load, separated by commas", type=counts, default="16,64,256")
+    add("--seconds", "length of each load, which is repeated for each profile", type=number, default=5.0)
+    add("--groups", "data groups", type=count, default=16)
+    add("--nodes", "nodes", type=count, default=3)
+    add("--profiler", "the profiler", choices=("auto", "py-spy", "perf", "none"), default="auto")
+    add_file_options(program)
+    add("--flame", "write py-spy's flame graphs to this directory", type=Path, metavar="DIR")
+    with program.running(given) as arguments:
+        _choose_profiler(program, arguments)
+        budget = _measure_all(arguments)
+        about = f"{budget.product}. Three nodes and their client on one host."
+        publish("One write", about, [section(budget)], budget, json=arguments.json, report=arguments.report)
+
+
+def _choose_profiler(program: Program, arguments: argparse.Namespace) -> None:
     if arguments.profiler == "perf":
         say("budget: py-spy tells the steps apart, with the kernel's part; perf is not used")
         arguments.profiler = "py-spy"
@@ -63,31 +71,9 @@ def main(given: Sequence[str] | None = None) -> None:
             find_spy()
         except CannotProfile as error:
             if arguments.flame or arguments.profiler == "py-spy":
-                parser.error(str(error))
+                program.error(str(error))
             arguments.profiler = "none"
             say(f"without the steps within the program: {error}")
-    with failing_in_one_line("quorate.bench.budget", CannotProfile):
-        budget = _measure_all(arguments)
-        about = f"{budget.product}. Three nodes and their client on one machine."
-        publish("One write", about, [section(budget)], budget, arguments.json, arguments.report)
-
-
-def _parser() -> argparse.ArgumentParser:
-    made = argparse.ArgumentParser(prog="python -m quorate.bench.budget", description=__doc__)
-    add = partial(option, made)
-    add("--callers", "callers of each load, separated by commas", type=counts, default="16,64,256")
-    add("--seconds", "length of each load, which is repeated for each profile", type=number, default=5.0)
-    add("--groups", "data groups", type=count, default=16)
-    add("--nodes", "nodes", type=count, default=3)
-    profilers = ("auto", "py-spy", "perf", "none")
-    add("--profiler", "what tells steps apart", choices=profilers, default="auto")
-    add(
-        "--data", "directory for the nodes' data, which are removed at the end", type=directory, metavar="DIR"
-    )
-    add("--json", "keep the figures in this file", type=new_file, metavar="FILE")
-    add("--report", "write a page with the table and bars", type=new_file, metavar="PAGE.html")
-    add("--flame", "write py-spy's flame graphs to this directory", type=Path, metavar="DIR")
-    return made
 
 
 # --- Measuring ----------------------------------------------------------------------------------------
@@ -95,12 +81,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def _measure_all(arguments: argparse.Namespace) -> Budget:
     profiled = arguments.profiler != "none"
-    budget = Budget(
-        began=datetime.now(UTC).isoformat(timespec="seconds"), product=product(),
-        machine=describe(arguments.data or Path(gettempdir())),
-        command=shlex.join(["python", "-m", "quorate.bench.budget", *sys.argv[1:]]),
-        profiler="py-spy" if profiled else "",
-    )
+    budget = Budget(**heading("budget", arguments.data), profiler="py-spy" if profiled else "")
     if arguments.flame is not None:
         arguments.flame.mkdir(parents=True, exist_ok=True)
     with nodes(None, arguments.groups, arguments.nodes, arguments.data, "together") as cluster:
@@ -110,34 +91,33 @@ def _measure_all(arguments: argparse.Namespace) -> Budget:
             shape = Shape(
                 workload="write", callers=callers, groups=arguments.groups, nodes=arguments.nodes
             )
-            run = partial(cluster.load, shape)
+            profile = partial(_profile, cluster, shape, arguments.seconds, pids)
             samples: dict[str, dict[str, int]] = {}
             accounting = Accounting(pids)
-            load = run(arguments.seconds, accounting)
+            load = cluster.load(shape, arguments.seconds, accounting)
             if profiled:
-                files = _profile(run, arguments.seconds, pids, "raw", cluster.data, callers)
+                files = profile(format="raw", directory=cluster.data)
                 samples = {
                     process: count_steps(file.read_text(), client=process == CLIENT)
                     for process, file in files.items()
                 }
             if arguments.flame is not None:
-                _profile(run, arguments.seconds, pids, "flamegraph", arguments.flame, callers)
+                profile(format="flamegraph", directory=arguments.flame)
             budget.loads.append(_loaded(callers, load, accounting, samples))
     return budget
 
 
 def _profile(
-    run: Callable[[float, Observer], Load], seconds: float, pids: Sequence[int], format: str, directory: Path,
-    callers: int,
+    cluster: Nodes, shape: Shape, seconds: float, pids: Sequence[int], *, format: str, directory: Path
 ) -> dict[str, Path]:
     """Repeats a load under py-spy: the client, the leading node and one of the others. Returns their
     files."""
-    ending = "svg" if format == "flamegraph" else "txt"
-    files = {name: directory / f"{name.split()[0]}-{callers}.{ending}" for name in (CLIENT, LEADER, OTHER)}
+    ending = f"{shape.callers}.{'svg' if format == 'flamegraph' else 'txt'}"
+    files = {name: directory / f"{name.split()[0]}-{ending}" for name in (CLIENT, LEADER, OTHER)}
     nodes = dict(zip(pids, (files[LEADER], files[OTHER]), strict=False))
     profiling = Profiling(nodes, files[CLIENT], seconds, format)
     try:
-        run(seconds + START_SECONDS, profiling)
+        cluster.load(shape, seconds + START_SECONDS, profiling)
         profiling.finish()
     finally:
         profiling.close()
@@ -219,5 +199,4 @@ def _panels(budget: Budget) -> Iterator[Panel]:
 
 
 if __name__ == "__main__":
-    end_by_term()
     main()

@@ -12,6 +12,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.launcher import CODE
+
 RATE: Final = 199
 """Samples a second of each process. py-spy stops the process for some hundred microseconds to take one."""
 END_SECONDS: Final = 120.0
@@ -23,7 +25,10 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
         "router/wire/watchframes", "shards/replica/messages/wire", "shards/replica/messages/checksum",
         "shards/replica/messages/log_record", "_cbor2", "cbor2", "xxhash", "google_crc32c", "_crc32c",
     ),
-    "event loop": ("trio/", "outcome/", "shards/node/", "router/links/poller", "router/client/driver"),
+    "event loop": (
+        "trio/", "outcome/", "shards/node/", "shards/frontends/native", "router/links/poller",
+        "router/client/driver",
+    ),
     "sockets": ("router/links/link", "router/wire/connection", "shards/runtime/peers/"),
     "apply": ("primitives/", "shards/replica/group/applying", "shards/replica/system/", "sortedcontainers/"),
     "consensus": ("raftgroup/", "shards/replica/group/"),
@@ -33,7 +38,7 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     REST: ("bench/",),
 }
 """Steps of a write, each with the beginnings of the names of its modules and libraries. The first step
-that fits counts."""
+that matches counts, so a module must come before its folder."""
 
 _FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
 _OURS: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
@@ -45,7 +50,7 @@ _SYSTEM_CALLS: Final = frozenset({
 })
 
 
-class CannotProfile(Exception):
+class CannotProfile(RuntimeError):
     """py-spy is missing or failed, and the text says why."""
 
 
@@ -162,5 +167,5 @@ def _module(function: str, compiled: Sequence[str]) -> str:
 
 def compiled_modules() -> list[str]:
     """The compiled modules of this installation, as ``shards/engine/engine``."""
-    home = Path(__file__).parents[3]
+    home = CODE / "quorate"
     return [str(file.relative_to(home)).partition(".")[0] for file in home.rglob("*.so")]

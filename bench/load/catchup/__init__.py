@@ -1,5 +1,5 @@
 """What clients notice while a node catches up by snapshot."""
 
-from quorate.bench.harness.programs.extras import require
+from quorate.bench.harness.program import require
 
-require(__name__, "hdrh", "bench")
+require("catchup", "hdrh", "bench")

@@ -13,7 +13,7 @@ from quorate.bench.load.fleet.holding import measure
 from quorate.bench.load.fleet.systems import SYSTEMS
 from quorate.bench.load.runs.recording import LoaderArguments, conclude, print_begun, print_ended
 from quorate.bench.load.runs.results import Load
-from quorate.bench.load.runs.workloads import HOLDING
+from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
 from quorate.primitives.errors import QuorateError
 
 
@@ -23,7 +23,7 @@ def main() -> None:
     parser.add_argument("--system", choices=SYSTEMS, default="quorate")
     own, others = parser.parse_known_args()
     about = f"Hold a lock in each of --clients. --system names the servers: {', '.join(SYSTEMS)}."
-    arguments = LoaderArguments.parse("quorate.bench.fleet", about, HOLDING, others, spreads=True)
+    arguments = LoaderArguments.parse(HOLDING_MODULE, about, HOLDING, others, spreads=True)
 
     def run() -> Load:
         return trio.run(measure, SYSTEMS[own.system](arguments.target), arguments, print_begun, print_ended)

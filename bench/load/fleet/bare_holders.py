@@ -34,7 +34,7 @@ from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.settings import SessionSettings
 
-MODULE: Final = "quorate.bench.load.fleet.bare_holders"
+MODULE: Final = "quorate.bench.fleet.bare_holders"
 CLIENTS_EACH: Final = 5000
 """A busy host gives each process an equal share of its processors, so more of them would starve the nodes."""
 _POLLS_A_TURN: Final = 100

@@ -9,19 +9,21 @@ outlives the load.
 from __future__ import annotations
 
 import argparse
-import subprocess
 import sys
 import traceback
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from tempfile import TemporaryFile
-from typing import IO, Final
+from pathlib import Path
+from typing import Final
 
 import msgspec
 import trio
 
-from quorate.bench.load.runs.recording import LoadFailed, first_cause, settle_process
-from quorate.bench.load.runs.runner import last_words
+from quorate.bench.harness.arguments import show
+from quorate.bench.harness.launcher import a_directory, last_words
+from quorate.bench.harness.launcher_async import running
+from quorate.bench.harness.program import first_cause
+from quorate.bench.load.runs.recording import LoadFailed, settle_process
 
 SESSION_SECONDS: Final = 10
 """The session timeout of every holder: the default of Quorate's client."""
@@ -42,8 +44,7 @@ class Checked(msgspec.Struct, frozen=True):
 
 def print_checked(checked: Checked) -> None:
     """Answers the load, in a process of holders."""
-    sys.stdout.write(msgspec.json.encode(checked).decode() + "\n")
-    sys.stdout.flush()
+    show(msgspec.json.encode(checked).decode())
 
 
 def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
@@ -67,7 +68,7 @@ def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
 class Holders:
     """The processes of all holders."""
 
-    def __init__(self, processes: Sequence[tuple[trio.Process, IO[bytes]]]) -> None:
+    def __init__(self, processes: Sequence[tuple[trio.Process, Path]]) -> None:
         """``processes``: each with the file that has its standard error."""
         self._processes: Final = processes
 
@@ -76,7 +77,7 @@ class Holders:
         LoadFailed, in a group, if a process has exited."""
         found: list[Checked] = []
 
-        async def ask(process: trio.Process, errors: IO[bytes]) -> None:
+        async def ask(process: trio.Process, errors: Path) -> None:
             line = await _answer(process)
             if line is None:
                 code = await process.wait()
@@ -113,25 +114,10 @@ async def started(
     """Runs processes of ``program`` with ``clients`` holders in all, for a block. Then it kills them, so
     their locks expire with their sessions. Raises OSError."""
     async with AsyncExitStack() as stack:
-        processes = []
+        directory, processes = stack.enter_context(a_directory()), []
         for first in range(0, clients, clients_each):
             count = min(clients_each, clients - first)
             options = ["--target", target, "--clients", f"{count}", "--holders", f"bench-held-{first}-"]
-            processes.append(await stack.enter_async_context(_running([*program, *options])))
+            log = directory / f"{first}.log"
+            processes.append((await stack.enter_async_context(running([*program, *options], log)), log))
         yield Holders(processes)
-
-
-@asynccontextmanager
-async def _running(command: Sequence[str]) -> AsyncIterator[tuple[trio.Process, IO[bytes]]]:
-    with TemporaryFile() as errors:
-        process = await trio.lowlevel.open_process(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors
-        )
-        try:
-            yield process, errors
-        finally:
-            process.kill()
-            with trio.CancelScope(shield=True):
-                await process.wait()
-                for stream in filter(None, (process.stdin, process.stdout)):
-                    await stream.aclose()

@@ -11,10 +11,10 @@ from typing import Final
 
 import trio
 
+from quorate.bench.harness.etcd import etcd_leads, etcd_serves
 from quorate.bench.load.fleet import bare_holders, quorate_holders
 from quorate.bench.load.fleet.checks import CLIENTS_EACH
 from quorate.bench.load.peers.catalog import ETCD_PROGRAM
-from quorate.bench.load.peers.etcd_server import etcd_leads, etcd_serves
 from quorate.bench.load.peers.loading import affirms, find_leader
 from quorate.bench.load.runs import scenarios
 from quorate.bench.load.runs.recording import LoadFailed

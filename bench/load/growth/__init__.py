@@ -1,5 +1,5 @@
 """How the cost of Quorate grows with its state and its load: ``python -m quorate.bench.growth``."""
 
-from quorate.bench.harness.programs.extras import require
+from quorate.bench.harness.program import require
 
-require(__name__, "hdrh", "bench")
+require("growth", "hdrh", "bench")

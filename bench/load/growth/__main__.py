@@ -6,25 +6,19 @@ writes a page with plots, ``--json`` keeps the figures, and ``--read`` shows the
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from subprocess import SubprocessError
-from tempfile import gettempdir
 from typing import Final
 
-from quorate.bench.harness.programs.arguments import say
-from quorate.bench.harness.programs.ending import FAILURES, INTERRUPTED, end_by_term
-from quorate.bench.harness.programs.reports import publish
+from quorate.bench.harness.arguments import say
+from quorate.bench.harness.program import FAILURES, INTERRUPTED, Program, first_cause
 from quorate.bench.load.growth import loads, size, state, written
-from quorate.bench.load.growth.options import Options, SectionFailed, parse
+from quorate.bench.load.growth.options import Options, add_options
 from quorate.bench.load.growth.results import Growth, read, write
 from quorate.bench.load.growth.shown import sections
-from quorate.bench.load.runs.machine import describe
-from quorate.bench.load.runs.quorate_subject import product
-from quorate.bench.load.runs.recording import first_cause
+from quorate.bench.load.scenario.reports import heading, publish
 
 SECTIONS: Final[dict[str, Callable[[Options], Iterator[object]]]] = {
     "state": state.measure, "bytes": written.measure, "snapshot": written.measure_snapshot,
@@ -36,28 +30,22 @@ SECTIONS: Final[dict[str, Callable[[Options], Iterator[object]]]] = {
 
 def main(given: Sequence[str] | None = None) -> int:
     """Runs the command line and returns the exit code."""
-    options = parse(given, SECTIONS, __doc__)
-    try:
-        growth, code = (read(options.read), 0) if options.read else _measure(options)
-        about = f"How the cost of Quorate grows, on one machine. {growth.product}."
-        publish("Growth", about, list(sections(growth)), growth, options.json, options.report)
-    except (OSError, ValueError) as error:
-        sys.stderr.write(f"quorate.bench.growth: {error}\n")
-        return 2
-    except KeyboardInterrupt:
-        sys.stderr.write("quorate.bench.growth: interrupted\n")
-        return INTERRUPTED
+    program = Program("growth", __doc__)
+    add_options(program, SECTIONS)
+    with program.running(given, Options()) as options:
+        try:
+            growth, code = (read(options.read), 0) if options.read else _measure(options)
+            about = f"How the cost of Quorate grows, on one host. {growth.product}."
+            publish("Growth", about, list(sections(growth)), growth, json=options.json, report=options.report)
+        except (OSError, ValueError) as error:
+            say(f"{program.name}: {error}")
+            return 2
     return code
 
 
 def _measure(options: Options) -> tuple[Growth, int]:
     """Measures all sections. Returns the exit code, too: 1 if a section failed."""
-    growth = Growth(
-        began=datetime.now(UTC).isoformat(timespec="seconds"), product=product(),
-        command=shlex.join(["python", "-m", "quorate.bench.growth", *sys.argv[1:]]),
-        machine=describe(options.data or Path(gettempdir())),
-    )
-    code = 0
+    growth, code = Growth(**heading("growth", options.data)), 0
     for name in options.only:
         try:
             for one in SECTIONS[name](options):
@@ -68,7 +56,7 @@ def _measure(options: Options) -> tuple[Growth, int]:
             if isinstance(cause, KeyboardInterrupt):
                 say(f"{name}: interrupted; these are the figures so far")
                 return growth, INTERRUPTED
-            if not isinstance(cause, (*FAILURES, SectionFailed, ValueError, SubprocessError)):
+            if not isinstance(cause, (*FAILURES, ValueError, SubprocessError)):
                 raise
             code = 1
             say(f"{name}: not measured: {' '.join(str(cause).split()) or type(cause).__name__}")
@@ -84,5 +72,4 @@ def _keep_so_far(growth: Growth, path: Path | None) -> None:
 
 
 if __name__ == "__main__":
-    end_by_term()
     sys.exit(main())

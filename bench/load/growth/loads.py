@@ -10,11 +10,10 @@ from typing import Final
 import msgspec
 import trio
 
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.programs.arguments import say
+from quorate.bench.harness.arguments import say
 from quorate.bench.load.growth.options import Options, SectionFailed
 from quorate.bench.load.growth.results import AtRate, Compactions, Idle, Second
-from quorate.bench.load.growth.rocksfiles import Job, clipped, databases, jobs, now
+from quorate.bench.load.growth.rocksfiles import Job, clipped, databases, jobs
 from quorate.bench.load.runs.loops import Operation, drive
 from quorate.bench.load.runs.operations import operation, prepare
 from quorate.bench.load.runs.quorate_subject import QUORATE
@@ -23,6 +22,7 @@ from quorate.bench.load.runs.results import Measurement, Shape
 from quorate.bench.load.runs.runner import Costs, ServerEnded
 from quorate.bench.load.runs.sampling import resident_mb, spent
 from quorate.bench.load.runs.workloads import OPEN_CALLERS
+from quorate.bench.load.scenario.nodes import Nodes, nodes
 from quorate.router.client.client import connect
 
 PEAK_CALLERS: Final = 256
@@ -37,8 +37,8 @@ SETTLE_SECONDS: Final = 10.0
 
 def measure_rates(options: Options) -> Iterator[AtRate]:
     """The peak, and then parts of it at a rate, on one cluster. Raises what a load raises."""
-    shape = Shape(workload="write", callers=PEAK_CALLERS, groups=options.groups, nodes=options.nodes)
-    with nodes(options.port, options.groups, options.nodes, options.data, "together") as cluster:
+    shape = options.writes(PEAK_CALLERS)
+    with options.cluster() as cluster:
         say(f"load: the peak, {PEAK_CALLERS} callers for {options.seconds:g} s")
         peak = _measure(options, cluster, shape)
         yield AtRate(part=1.0, measurement=peak)
@@ -65,9 +65,9 @@ def measure_idle(options: Options) -> Iterator[Idle]:
     """Idle nodes of new clusters, and the restart of one, with each number of groups. Raises RuntimeError."""
     for groups in options.idle_groups:
         say(f"idle: {options.nodes} nodes with {groups} groups for {options.idle_seconds:g} s")
-        founding = time.monotonic()
+        starting = time.monotonic()
         with nodes(options.port, groups, options.nodes, options.data) as cluster:
-            founded = time.monotonic() - founding
+            bootstrap_seconds = time.monotonic() - starting
             time.sleep(min(SETTLE_SECONDS, options.idle_seconds))
             pids = cluster.pids
             before, began = [spent(pid).cpu_seconds for pid in pids], time.monotonic()
@@ -79,7 +79,7 @@ def measure_idle(options: Options) -> Iterator[Idle]:
             yield Idle(
                 groups=groups, seconds=took, resident_mb=resident,
                 cpu_percent=[100 * (end - start) / took for start, end in zip(before, after, strict=True)],
-                founded_seconds=founded, restart_seconds=cluster.serve(last),
+                founded_seconds=bootstrap_seconds, restart_seconds=cluster.serve(last),
             )
 
 
@@ -114,16 +114,10 @@ class Windows:
 def measure_compaction(options: Options) -> Iterator[Compactions]:
     """A load, with the compactions that ran in each second. Raises SectionFailed."""
     seconds = max(round(options.compaction_seconds), 1)
-    shape = Shape(
-        workload="write",
-        callers=CALLERS,
-        groups=options.groups,
-        nodes=options.nodes,
-        keys=options.compaction_keys,
-    )
+    shape = options.writes(CALLERS, keys=options.compaction_keys)
     say(f"compaction: {CALLERS} callers write for {seconds} s, {shape.keys:,} keys")
     windows = Windows(seconds)
-    with nodes(options.port, options.groups, options.nodes, options.data, "together") as cluster:
+    with options.cluster() as cluster:
         began = cluster.run(_load, cluster.target, shape, windows)
         cluster.stop()
         found = [jobs(one, began) for one in databases(cluster.data)]
@@ -169,7 +163,7 @@ async def _load(url: str, shape: Shape, windows: Windows) -> float:
         calls = [operation(client, url, shape, caller) for caller in range(shape.callers)]
         await drive(calls, None, min(1.0, len(windows.took)))
         windows.begin()
-        began = now()
+        began = time.time()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(report)
             seen = await drive([windows.timed(call) for call in calls], None, float(len(windows.took)))

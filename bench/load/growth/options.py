@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import argparse
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from quorate.bench.harness.programs.arguments import count, counts, directory, new_file, number, numbers
+from quorate.bench.harness.arguments import count, counts, listed, number, numbers
+from quorate.bench.harness.program import Program
+from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.scenario.nodes import Nodes, nodes
+from quorate.bench.load.scenario.reports import add_file_options
 
 
 @dataclass(kw_only=True)
@@ -47,29 +52,30 @@ class Options:
         large = [(max(round(size * 1e9 / self.value_bytes), 1), self.value_bytes) for size in sizes]
         return large + [(round(millions * 1e6), self.small_bytes) for millions in self.entries]
 
+    def writes(self, callers: int, **more: Any) -> Shape:
+        """A load of writes for :meth:`cluster`."""
+        return Shape(workload="write", callers=callers, groups=self.groups, nodes=self.nodes, **more)
 
-def parse(given: Sequence[str] | None, sections: Iterable[str], description: str | None) -> Options:
-    """Reads the command line. Exits if it is wrong."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.bench.growth", description=description)
+    def cluster(self) -> AbstractContextManager[Nodes]:
+        """New nodes for a load. One of them leads all groups."""
+        return nodes(self.port, self.groups, self.nodes, self.data, "together")
+
+
+def add_options(program: Program, sections: Collection[str]) -> None:
+    """Adds an option for each field of :class:`Options`."""
     usual = Options()
 
     def add(flag: str, text: str, **more: Any) -> None:
         value = getattr(usual, flag.removeprefix("--").replace("-", "_"))
         shown = ",".join(map(str, value)) if isinstance(value, tuple) else value
-        parser.add_argument(flag, help=f"{text} ({shown})" if shown else text, **more)
-
-    def names(text: str) -> list[str]:
-        for name in text.split(","):
-            if name not in sections:
-                raise argparse.ArgumentTypeError(f"unknown section {name!r}: one of {', '.join(sections)}")
-        return text.split(",")
+        program.add_argument(flag, help=f"{text} ({shown})" if shown else text, **more)
 
     def missed(text: str) -> list[int]:
         if len(found := counts(text)) != 4:
             raise argparse.ArgumentTypeError(f"{text!r}: expected four numbers separated by commas")
         return found
 
-    add("--only", "sections to measure", type=names, metavar="NAMES")
+    add("--only", "sections to measure", type=listed(sections, "section"), metavar="NAMES")
     add("--sizes", "sizes of states; 0.1,0.5,1 unless --entries is given", type=numbers, metavar="GB")
     add("--value-bytes", "size of a value in these states", type=count)
     add("--entries", "states of small entries, by their number", type=numbers, metavar="MILLIONS")
@@ -82,10 +88,7 @@ def parse(given: Sequence[str] | None, sections: Iterable[str], description: str
     add("--idle-seconds", "how long idle nodes are observed", type=number)
     add("--idle-groups", "groups of idle nodes", type=counts, metavar="GROUPS")
     add(
-        "--missed",
-        "what a node misses in the section snapshot",
-        type=missed,
-        metavar="PUTS,BYTES,KEYS,GROUPS",
+        "--missed", "the writes missed in the section snapshot", type=missed, metavar="PUTS,BYTES,KEYS,GROUPS"
     )
     add("--scales", "scales of the section size; 1 is ten times the usual", type=numbers)
     add("--memory-mb", "memory limit of each node in the section size", type=number, metavar="MB")
@@ -93,16 +96,11 @@ def parse(given: Sequence[str] | None, sections: Iterable[str], description: str
     add("--groups", "groups of all other clusters", type=count)
     add("--nodes", "nodes of clusters under load, and of idle ones", type=count)
     add("--port", "port of the first node; by default a free one", type=count)
-    add(
-        "--data", "directory for the nodes' data, which are removed at the end", type=directory, metavar="DIR"
-    )
-    add("--json", "keep the figures in this file", type=new_file, metavar="FILE")
-    add("--report", "write a page with tables and plots", type=new_file, metavar="PAGE.html")
+    add_file_options(program)
     add("--read", "measure nothing, and show the figures in this file", type=Path, metavar="FILE")
-    return parser.parse_args(given, namespace=usual)
 
 
-class SectionFailed(Exception):
+class SectionFailed(RuntimeError):
     """A section could not be measured, and the text says why."""
 
 

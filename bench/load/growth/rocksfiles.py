@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import threading
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -109,8 +108,3 @@ def clipped(job: Job, began: float, ended: float) -> tuple[float, float] | None:
     """The part of a job between two times, in seconds after the first."""
     low, high = max(job.began, began), min(job.ended, ended)
     return (low - began, high - began) if low < high else None
-
-
-def now() -> float:
-    """The time on the clock of the jobs."""
-    return time.time()

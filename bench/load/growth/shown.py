@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from statistics import median
 from typing import Final
 
-from quorate.bench.harness.programs.reports import Section
 from quorate.bench.load.growth.results import (
     AtRate,
     CaughtUp,
@@ -22,6 +21,7 @@ from quorate.bench.load.growth.results import (
 from quorate.bench.load.runs.panels import distribution, distribution_panel
 from quorate.bench.load.runs.plots import Axis, Bar, Panel, Point, Series, bars, curves
 from quorate.bench.load.runs.summary import format_figure as figure
+from quorate.bench.load.scenario.reports import Section
 
 WAL_TIMES_MAX: Final = 5.0
 """The target for the write-ahead log, for puts of 128 bytes by 64 callers, in multiples of the value."""

@@ -14,16 +14,15 @@ from typing import Final, TypeVar
 
 import trio
 
-from quorate.bench.harness.nodes.beside import Beside, Latency
+from quorate.bench.harness.arguments import say
+from quorate.bench.harness.background import BackgroundWriters, Latency
+from quorate.bench.harness.launcher import a_directory
 from quorate.bench.harness.nodes.cluster import NAMES
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.nodes.missed import AWAY, STAYED, UNDER_WAY, catch_up, compare_hashes
-from quorate.bench.harness.programs.arguments import say
 from quorate.bench.load.growth.options import Options, SectionFailed, require_space
 from quorate.bench.load.growth.results import Sized
 from quorate.bench.load.growth.state import fill, peak_mb, read_samples, size_mb
 from quorate.bench.load.runs.sampling import resident_mb, spent
-from quorate.bench.load.runs.scratch import a_directory
+from quorate.bench.load.scenario.nodes import AWAY, STAYED, UNDER_WAY, Nodes, catch_up, compare_hashes, nodes
 from quorate.router.client.client import Client, connect
 
 T = TypeVar("T")
@@ -75,41 +74,41 @@ class _Sizing:
                     f"size: {self._entries:,} entries, {self._elements:,} elements, {self._primitives:,} "
                     f"primitives; {options.memory_mb:g} MB for each node, by {cluster.limited_by}"
                 )
-                with Beside(cluster.url()) as beside:
-                    yield from self._fill(cluster, beside)
-                    yield from self._rejoin(cluster, beside)
+                with BackgroundWriters(cluster.url()) as writers:
+                    yield from self._fill(cluster, writers)
+                    yield from self._rejoin(cluster, writers)
                     cluster.end(STAYED[0], signal.SIGKILL)
                     yield "ready after a kill", "s", cluster.serve(STAYED[0])
                     yield "memory when ready", "MB", resident_mb(cluster.pid(STAYED[0]))
                     yield from self._read(cluster)
                     yield "a map cleared", "s", self._timed(cluster, _clear)
-                    yield from _latency("right after that", beside.measure(options.seconds))
+                    yield from _latency("right after that", writers.measure(options.seconds))
                 yield "rest of its rows removed", "s", self._timed(cluster, self._settle)
                 yield "processor time of a node since its start", "s", _cpu(cluster, STAYED[0])
                 yield "another map deleted", "s", self._timed(cluster, _delete)
                 yield "its rows removed", "s", self._timed(cluster, self._settle)
 
-    def _fill(self, cluster: Nodes, beside: Beside) -> Iterator[_Figure]:
+    def _fill(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Figure]:
         seconds = self._options.seconds
-        yield from _latency("when there is nothing else", beside.measure(seconds))
+        yield from _latency("when there is nothing else", writers.measure(seconds))
         cluster.end(AWAY)
-        beside.take()
+        writers.take()
         yield "all written", "s", self._timed(cluster, self._write, STAYED)
         yield "processor time of a node for it", "s", _cpu(cluster, STAYED[0])
-        yield from _latency("while it is written", beside.take())
+        yield from _latency("while it is written", writers.take())
         yield "client's memory", "MB", resident_mb(os.getpid())
         yield from _memory(cluster, "loaded", STAYED)
         yield "disk of a node", "MB", size_mb(cluster.data / STAYED[0])
-        yield from _latency("beside all of it", beside.measure(seconds))
+        yield from _latency("beside all of it", writers.measure(seconds))
 
-    def _rejoin(self, cluster: Nodes, beside: Beside) -> Iterator[_Figure]:
+    def _rejoin(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Figure]:
         began = time.monotonic()
         yield "node that was away: ready", "s", cluster.serve(AWAY)
         installed = self._run(cluster, lambda _: catch_up(cluster, UNDER_WAY), NAMES)
         yield "node that was away: caught up", "s", time.monotonic() - began
         yield "snapshots that it installed", "", installed
         yield "processor time that it took", "s", _cpu(cluster, AWAY)
-        yield from _latency("while it catches up", beside.take())
+        yield from _latency("while it catches up", writers.take())
         yield from _memory(cluster, "caught up", (AWAY,))
 
     def _read(self, cluster: Nodes) -> Iterator[_Figure]:

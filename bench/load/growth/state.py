@@ -11,12 +11,12 @@ from typing import Final
 
 import trio
 
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.programs.arguments import say
+from quorate.bench.harness.arguments import say
+from quorate.bench.harness.launcher import a_directory
 from quorate.bench.load.growth.options import Options, SectionFailed, require_space
 from quorate.bench.load.growth.results import Restart, State
 from quorate.bench.load.runs.sampling import resident_mb
-from quorate.bench.load.runs.scratch import a_directory
+from quorate.bench.load.scenario.nodes import Nodes, nodes
 from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
 

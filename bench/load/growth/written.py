@@ -10,15 +10,13 @@ from typing import Final
 
 import trio
 
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.nodes.missed import AWAY, STAYED, catch_up, put_all
-from quorate.bench.harness.programs.arguments import say
+from quorate.bench.harness.arguments import say
 from quorate.bench.load.growth.options import Options, SectionFailed
 from quorate.bench.load.growth.results import CaughtUp, Written
-from quorate.bench.load.growth.rocksfiles import WalGrowth, databases, jobs, now
-from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.growth.rocksfiles import WalGrowth, databases, jobs
 from quorate.bench.load.runs.runner import ServerEnded
 from quorate.bench.load.runs.sampling import Meter, spent
+from quorate.bench.load.scenario.nodes import AWAY, STAYED, Nodes, catch_up, nodes, put_all
 
 CALLERS: Final = 64
 CATCH_UP_SECONDS: Final = 300.0
@@ -31,7 +29,7 @@ class _Bytes:
         self._cluster: Final = cluster
         self._wal: WalGrowth | None = None
         self._meter = Meter(cluster.pids)
-        self.began = self.ended = now()
+        self.began = self.ended = time.time()
         self.wal_bytes = 0
         self.kernel_bytes: int | None = None
 
@@ -39,7 +37,7 @@ class _Bytes:
         """Counts from here on."""
         self.close()
         self._wal, self._meter = WalGrowth(databases(self._cluster.data)), Meter(self._cluster.pids)
-        self.began = now()
+        self.began = time.time()
 
     def end(self) -> None:
         """Counts until here. Raises ServerEnded."""
@@ -47,7 +45,7 @@ class _Bytes:
         cost = self._meter.read(self._cluster.pids)
         if cost is None:
             raise ServerEnded
-        self.ended, self.kernel_bytes = now(), cost.written_bytes
+        self.ended, self.kernel_bytes = time.time(), cost.written_bytes
 
     def close(self) -> None:
         """Ends the thread that follows the logs."""
@@ -60,14 +58,8 @@ def measure(options: Options) -> Iterator[Written]:
     """Measures each size of values on a new cluster. Raises what a load raises."""
     for value_bytes in options.values:
         say(f"bytes: {CALLERS} callers put values of {value_bytes:,} bytes for {options.seconds:g} s")
-        shape = Shape(
-            workload="write",
-            callers=CALLERS,
-            groups=options.groups,
-            nodes=options.nodes,
-            value_bytes=value_bytes,
-        )
-        with nodes(options.port, options.groups, options.nodes, options.data, "together") as cluster:
+        shape = options.writes(CALLERS, value_bytes=value_bytes)
+        with options.cluster() as cluster:
             observer = _Bytes(cluster)
             try:
                 load = cluster.load(shape, options.seconds, observer)

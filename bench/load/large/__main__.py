@@ -1,20 +1,19 @@
 """What a cluster with very many nodes and groups would do, by the planner and the cluster's state alone.
 
-``python -m quorate.bench.large`` founds one in memory, and prints how evenly it is spread, the size of its
+``python -m quorate.bench.large`` builds one in memory, and prints how evenly it is spread, the size of its
 shard map, and what losing a zone costs: replicas that move, records in group 0, and the balance afterwards.
 It starts no nodes. A real cluster has at most one group for each of the 16,384 slots.
 """
 
 from __future__ import annotations
 
-import argparse
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from quorate.bench.harness.programs.arguments import count
+from quorate.bench.harness.arguments import count, option
+from quorate.bench.harness.program import Program
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
@@ -37,7 +36,7 @@ _CALM: Final = Observations({}, None, {})
 _ALL: Final = Limits(incoming=1 << 30, placements=1 << 30, moves=0)
 
 
-def founded(nodes: int, groups: int, zones: int) -> ClusterState:
+def bootstrapped(nodes: int, groups: int, zones: int) -> ClusterState:
     """A cluster whose groups are placed by the planner. Nodes take turns in the zones."""
     ids = [NodeId(node) for node in range(1, nodes + 1)]
     infos = {
@@ -113,16 +112,16 @@ def _lose_zone(state: ClusterState) -> None:
     print(f"  each node then    {_spread(state)}")
 
 
-def main(given: Sequence[str] | None = None) -> int:
-    """Runs the command line and returns the exit code."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.bench.large", description=__doc__)
-    parser.add_argument("--nodes", type=count, default=100, help="nodes, at least 4 (default: 100)")
-    parser.add_argument("--groups", type=count, default=100_000, help="groups (default: 100000)")
-    parser.add_argument("--zones", type=count, default=4, help="zones, at least 2 (default: 4)")
-    options = parser.parse_args(given)
+def main(given: Sequence[str] | None = None) -> None:
+    """Runs the command line."""
+    program = Program("large", __doc__)
+    option(program, "--nodes", "nodes, at least 4", type=count, default=100)
+    option(program, "--groups", "groups", type=count, default=100_000)
+    option(program, "--zones", "zones, at least 2", type=count, default=4)
+    options = program.parse_args(given)
     if options.nodes < 4 or not 2 <= options.zones <= options.nodes:
-        parser.error("at least 4 nodes and 2 zones are needed, and no more zones than nodes")
-    state, took = _timed(lambda: founded(options.nodes, options.groups, options.zones))
+        program.error("at least 4 nodes and 2 zones are needed, and no more zones than nodes")
+    state, took = _timed(lambda: bootstrapped(options.nodes, options.groups, options.zones))
     print(f"cluster             {options.nodes} nodes in {options.zones} zones, {options.groups:,} groups")
     print(f"  placing them      {took:.1f} s of processor time")
     print(f"  each node         {_spread(state)}")
@@ -132,8 +131,7 @@ def main(given: Sequence[str] | None = None) -> int:
     print(f"shard map           {len(encoded):,} bytes; {1000 * encoding:.0f} ms to encode, "
           f"{1000 * decoding:.0f} ms to decode")
     _lose_zone(state)
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

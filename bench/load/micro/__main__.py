@@ -23,7 +23,7 @@ from typing import Final
 from rich.console import Console
 from rich.table import Table
 
-from quorate.bench.harness.programs.arguments import count
+from quorate.bench.harness.arguments import count
 from quorate.bench.load.micro.rounds import ROUNDS
 from quorate.bench.load.micro.steps import STEPS as SINGLE
 from quorate.bench.load.runs.recording import settle_process

@@ -17,10 +17,10 @@ from typing import Final
 
 import trio
 
-from quorate.bench.harness.nodes.measured import Nodes, nodes
-from quorate.bench.harness.programs.arguments import count, counts, option
-from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.harness.arguments import count, counts, listed, option, show
+from quorate.bench.harness.program import Program
 from quorate.bench.load.names.uses import USES
+from quorate.bench.load.scenario.nodes import Nodes, nodes
 from quorate.router.client.client import Client, connect
 
 CALLERS: Final = 200
@@ -44,11 +44,11 @@ async def measure(cluster: Nodes, groups: int, arguments: argparse.Namespace) ->
 
     def report(kind: str) -> None:
         node, client = own_mib(cluster.pids[0]), own_mib(os.getpid())
-        print(_LINE.format(groups, kind, used, node, client, round(time.monotonic() - began)), flush=True)
+        show(_LINE.format(groups, kind, used, node, client, round(time.monotonic() - began)))
 
     async with connect(cluster.target, session_timeout=SESSION_TIMEOUT_S) as client:
         report("none")
-        for kind in arguments.types:
+        for kind in dict.fromkeys(arguments.types):
             for first in range(0, arguments.names, arguments.step):
                 step = range(first, min(first + arguments.step, arguments.names))
                 numbers = iter(step)
@@ -59,30 +59,21 @@ async def measure(cluster: Nodes, groups: int, arguments: argparse.Namespace) ->
                 report(kind)
 
 
-def _types(text: str) -> list[str]:
-    found = list(dict.fromkeys(text.split(",")))
-    if not USES.keys() >= set(found):
-        raise argparse.ArgumentTypeError(f"{text!r}: expected some of {','.join(USES)}")
-    return found
-
-
 def main(given: Sequence[str] | None = None) -> None:
     """Runs the command line."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.bench.names", description=__doc__)
-    option(parser, "--types", "types of primitives, with commas", type=_types, default=",".join(USES))
-    option(parser, "--names", "names of each type", type=count, default=5000)
-    option(parser, "--step", "names between two lines", type=count, default=20_000)
-    option(parser, "--groups", "data groups, with commas; a new node for each", type=counts, default="16,200")
-    option(parser, "--cache-mib", "as for quorate serve", type=count)
-    arguments = parser.parse_args(given)
-    flags = [] if arguments.cache_mib is None else ["--cache-mib", str(arguments.cache_mib)]
-    print(_LINE.format("groups", "type", "all names", "node MiB", "client MiB", "seconds"))
-    with failing_in_one_line("quorate.bench.names"):
+    program = Program("names", __doc__)
+    option(program, "--types", "types, with commas", type=listed(USES, "type"), default=",".join(USES))
+    option(program, "--names", "names of each type", type=count, default=5000)
+    option(program, "--step", "names between two lines", type=count, default=20_000)
+    option(program, "--groups", "data groups, with commas; each on a new node", type=counts, default="16,200")
+    option(program, "--cache-mib", "as for quorate serve", type=count)
+    with program.running(given) as arguments:
+        flags = [] if arguments.cache_mib is None else ["--cache-mib", str(arguments.cache_mib)]
+        show(_LINE.format("groups", "type", "all names", "node MiB", "client MiB", "seconds"))
         for groups in arguments.groups:
             with nodes(None, groups, count=1, flags=flags) as cluster:
                 cluster.run(measure, cluster, groups, arguments)
 
 
 if __name__ == "__main__":
-    end_by_term()
     main()

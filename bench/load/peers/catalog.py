@@ -8,19 +8,19 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load import fleet
+from quorate.bench.harness.etcd import NATIVE, etcd_go_version, etcd_version, find_etcd, start_etcd
+from quorate.bench.harness.launcher import find_program
+from quorate.bench.harness.servers import Servers
 from quorate.bench.load.peers import installing
-from quorate.bench.load.peers.etcd_server import etcd_go_version, etcd_version, find_etcd, start_etcd
-from quorate.bench.load.peers.installing import HOW_CLIENTS, NATIVE, Missing, versions
+from quorate.bench.load.peers.installing import HOW_CLIENTS, Missing, versions
 from quorate.bench.load.peers.nats_server import nats_version, start_nats
 from quorate.bench.load.peers.pipeline_server import start_pipeline
 from quorate.bench.load.peers.pysyncobj_server import DEFAULT, SHORT, Periods, start_pysyncobj
-from quorate.bench.load.peers.serving import Servers, find_program
 from quorate.bench.load.peers.zookeeper_server import CLASSPATH, JARS, start_zookeeper, zookeeper_version
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster, Subject
-from quorate.bench.load.runs.workloads import HOLDING
+from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,7 +71,7 @@ class Peer:
 
 def python(module: str) -> Callable[[LoaderArguments], list[str]]:
     """A load generator in this package."""
-    return lambda arguments: arguments.command(f"quorate.bench.load.peers.{module}")
+    return lambda arguments: arguments.command(f"quorate.bench.peers.{module}")
 
 
 ETCD_PROGRAM: Final = NATIVE / "etcd-load"
@@ -81,7 +81,7 @@ ZOOKEEPER_CLASSES: Final = NATIVE / "zookeeper-load"
 def etcd_command(arguments: LoaderArguments) -> list[str]:
     """The load generator in Go."""
     if arguments.shape.workload in HOLDING:
-        return [*arguments.command(fleet.__name__), "--system", "etcd"]
+        return [*arguments.command(HOLDING_MODULE), "--system", "etcd"]
     return [str(ETCD_PROGRAM), *native_options(arguments)]
 
 

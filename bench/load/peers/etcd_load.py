@@ -1,6 +1,6 @@
 """The load generator for etcd in Python: aetcd, an asyncio client on grpcio. A client has one connection.
 
-``python -m quorate.bench.load.peers.etcd_load --target 127.0.0.1:2379 --workload write``
+``python -m quorate.bench.peers.etcd_load --target 127.0.0.1:2379 --workload write``
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from typing import Any, Final
 import aetcd
 from aetcd.exceptions import ClientError
 
+from quorate.bench.harness.etcd import etcd_leads, etcd_serves
 from quorate.bench.load.fleet.files import allow_clients
 from quorate.bench.load.peers.catalog import ETCD_WORKLOADS
-from quorate.bench.load.peers.etcd_server import etcd_leads, etcd_serves
 from quorate.bench.load.peers.loading import Keys, Side, board_of, measure_fanout, measure_recovery
 from quorate.bench.load.runs import loops
 from quorate.bench.load.runs.loops import Operation
@@ -160,7 +160,7 @@ async def run(arguments: LoaderArguments) -> Load:
 
 def main() -> None:
     """Runs the command line."""
-    module = "quorate.bench.load.peers.etcd_load"
+    module = "quorate.bench.peers.etcd_load"
     arguments = LoaderArguments.parse(module, "Load etcd with aetcd.", ETCD_WORKLOADS, spreads=True)
     settle_process()
     conclude("etcd", lambda: asyncio.run(run(arguments)), (ClientError,))

@@ -7,11 +7,10 @@ from typing import Final
 
 import trio
 
+from quorate.bench.harness.etcd import go_client_version
 from quorate.bench.load.peers.catalog import ETCD_NATIVE_WORKLOADS, ETCD_NOTE, GO_PROGRAM, etcd_command
-from quorate.bench.load.peers.etcd_server import go_client_version
-from quorate.bench.load.runs.quorate_subject import ANSWER_SECONDS, DevCluster, product_with
+from quorate.bench.load.runs.quorate_subject import ANSWER_SECONDS, DevCluster, QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
-from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import connect
@@ -46,15 +45,8 @@ async def _leader(url: str) -> str:
                 await trio.sleep(0.1)
 
 
-class QuorateEtcd:
-    """A cluster of ``quorate dev --etcd``; see :class:`quorate.bench.load.runs.subjects.Subject`."""
-
-    name: Final = "quorate-etcd"
-    title: Final = "Quorate (etcd's client in Go)"
-    server: Final = "quorate-etcd"
-    note: Final = ETCD_NOTE
-    spreads: Final = True
-    workloads: Final = ETCD_NATIVE_WORKLOADS
+class QuorateEtcd(QuorateSubject):
+    """A cluster of ``quorate dev --etcd`` under etcd's client in Go."""
 
     def missing(self) -> str | None:
         """Why the load generator cannot run; None if it can."""
@@ -62,26 +54,20 @@ class QuorateEtcd:
 
     def version(self) -> str:
         """The versions of server and client."""
-        return f"{product_with()}, {go_client_version()}"
+        return f"{super().version()}, {go_client_version()}"
 
     def start(self, directory: Path, nodes: int, groups: int) -> EtcdCluster:
         """Starts a cluster, and waits until it serves. Raises RuntimeError."""
-        directory.mkdir(parents=True, exist_ok=True)
-        cluster = EtcdCluster(directory, nodes, groups, etcd=True)
-        try:
-            cluster.wait()
-        except BaseException:
-            cluster.stop()
-            raise
-        return cluster
+        return EtcdCluster(directory, nodes, groups, self)
 
-    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
-        """The command line of the load."""
-        return etcd_command(
-            LoaderArguments(
-                target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up, pids=tuple(cluster.pids)
-            )
-        )
+    def _command(self, cluster: Cluster, arguments: LoaderArguments) -> list[str]:
+        return etcd_command(arguments)
 
 
-QUORATE_ETCD: Final = QuorateEtcd()
+QUORATE_ETCD: Final = QuorateEtcd(
+    "quorate-etcd",
+    "Quorate (etcd's client in Go)",
+    note=ETCD_NOTE,
+    workloads=ETCD_NATIVE_WORKLOADS,
+    etcd=True,
+)

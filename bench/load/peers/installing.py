@@ -1,19 +1,16 @@
-"""Finds out what of the other systems is installed, and how to install the rest."""
+"""Checks which parts of the other systems are installed, and how to install the rest."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from importlib import metadata, util
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.peers.serving import find_program
+from quorate.bench.harness.launcher import find_program
 
 HOW: Final = "run `make install-peers` as root"
 HOW_CLIENTS: Final = "run `make install-peers`"
-NATIVE: Final = Path(sys.prefix) / "peers"
-"""Where ``make install-peers`` puts the load generators in Go and Java: in the virtual environment."""
 
 Missing = Callable[[], str | None]
 """Why something cannot be used, and what to install; None if it can."""

@@ -110,7 +110,7 @@ async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: O
         await put()
         return next(numbers)
 
-    return await fanout.measure(board, write, 1, arguments.warm_up, arguments.seconds, print_begun)
+    return await fanout.measure(board, write, arguments, print_begun)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +136,8 @@ async def measure_recovery(arguments: LoaderArguments, side: Side) -> Load:
         return await anyio.to_thread.run_sync(affirms, side.serves, addresses[at])
 
     leader = partial(find_leader, side.leads, addresses)
-    system, keys = recovery.System(side.put, leader, serves, side.failures), arguments.shape.keys
-    return await recovery.measure(system, pids, keys, arguments.warm_up, arguments.seconds, print_begun)
+    system = recovery.System(side.put, leader, serves, side.failures)
+    return await recovery.measure(system, arguments, print_begun)
 
 
 async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) -> int:

@@ -5,15 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from quorate.bench.load.peers.serving import (
-    Servers,
-    ask,
-    find_program,
-    free_ports,
-    make_directory,
-    node_names,
-    said,
-)
+from quorate.bench.harness.launcher import find_program
+from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.servers import Servers, ask, make_directory, node_names, said
 
 
 def start_nats(directory: Path, nodes: int) -> Servers:
@@ -25,15 +19,18 @@ def start_nats(directory: Path, nodes: int) -> Servers:
     for number, name in enumerate(names):
         data = make_directory(directory, name)
         file = data / "nats.conf"
-        file.write_text(configuration(name, data, clients[number], monitors[number], routes[number], routes))
+        file.write_text(
+            configuration(name, data, (clients[number], monitors[number], routes[number]), routes)
+        )
         servers.start(name, [find_program("nats-server") or "nats-server", "--config", str(file)])
     servers.wait(lambda: all(_serves(port, nodes) for port in monitors))
     servers.addresses = [f"127.0.0.1:{port}" for port in clients]
     return servers
 
 
-def configuration(name: str, data: Path, client: int, monitor: int, route: int, routes: list[int]) -> str:
+def configuration(name: str, data: Path, ports: tuple[int, int, int], routes: list[int]) -> str:
     """The configuration file of a server."""
+    client, monitor, route = ports
     lines = [
         f"server_name: {name}", f'listen: "127.0.0.1:{client}"', f'http: "127.0.0.1:{monitor}"',
         f'jetstream {{ store_dir: "{data}", max_file_store: 50GB }}',

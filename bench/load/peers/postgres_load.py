@@ -1,6 +1,6 @@
 """The load generator for PostgreSQL alone: psycopg on asyncio, which is faster here than on threads.
 
-``python -m quorate.bench.load.peers.postgres_load --target postgresql://app@127.0.0.1/app --workload write``
+``python -m quorate.bench.peers.postgres_load --target postgresql://app@127.0.0.1/app --workload write``
 
 Each caller has its own connection and cursor; with ``--clients`` above 1, they share that many connections.
 Each call is one prepared statement in autocommit, so it takes one round trip.
@@ -99,7 +99,7 @@ async def run(arguments: LoaderArguments) -> Load:
 
 def main() -> None:
     """Runs the command line."""
-    module = "quorate.bench.load.peers.postgres_load"
+    module = "quorate.bench.peers.postgres_load"
     about = "Load PostgreSQL with psycopg."
     arguments = LoaderArguments.parse(module, about, POSTGRES_WORKLOADS, spreads=True)
     settle_process()

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import signal
-import tempfile
 import threading
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.launcher import last_words, product
+from quorate.bench.harness.ports import free_port, reserved_ports
+from quorate.bench.harness.servers import said
 from quorate.bench.load.peers.installing import versions
-from quorate.bench.load.peers.serving import said
 from quorate.bench.load.runs import loader
-from quorate.bench.load.runs.quorate_subject import product
+from quorate.bench.load.runs.quorate_subject import QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.scratch import PEER_PORTS, free_node_port
 from quorate.bench.load.runs.subjects import Cluster, Subject
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import (
@@ -24,7 +25,6 @@ from quorate.bench.verify.postgres.server import (
     Postgres,
     programs,
     unprivileged,
-    unused_port,
 )
 
 POSTGRES_WORKLOADS: Final = frozenset({"write", "read", "mixed", "counter"})
@@ -51,19 +51,16 @@ class Database:
                     raise RuntimeError(
                         f"PostgreSQL runs as the user nobody, who may not enter {parent}: name another --data"
                     )
-        # The server makes its folder among the temporary files, which may be on another disk.
-        former, tempfile.tempdir = tempfile.tempdir, str(directory)
-        try:
-            self.server: Final = Postgres(unused_port(), {"max_connections": str(_CONNECTIONS)})
-        finally:
-            tempfile.tempdir = former
+        self.server: Final = Postgres(
+            free_port([0]), {"max_connections": str(_CONNECTIONS)}, parent=directory
+        )
 
     @property
     def database_pid(self) -> int:
         """The process that starts PostgreSQL's others. Raises ProcessLookupError if the server is stopped."""
-        if self.server.process is None:
+        if self.server.daemon is None:
             raise ProcessLookupError("PostgreSQL is stopped")
-        return self.server.process.pid
+        return self.server.daemon.process.pid
 
     @property
     def pids(self) -> list[int]:
@@ -86,7 +83,7 @@ class Database:
 
     def last_words(self) -> str:
         """The last line of the server's log."""
-        return self.server.said().strip().rpartition("\n")[2]
+        return last_words(self.server.log)
 
     def stop(self) -> None:
         """Stops the server, and deletes its files. Safe to repeat."""
@@ -98,12 +95,11 @@ class OnDatabase(Database):
 
     def __init__(self, directory: Path, groups: int) -> None:
         """Raises RuntimeError, or OSError."""
-        port = free_node_port(_PROCESSES)
-        self.health: Final = tuple(f"127.0.0.1:{port + PEER_PORTS + number}" for number in range(_PROCESSES))
-        """Of each process. They have no peers, so those ports are free."""
         self._is_stopping: Final = threading.Event()
         self._keeper: Final = threading.Thread(target=self._keep, daemon=True)
-        super().__init__(directory)
+        with reserved_ports() as port:  # So that PostgreSQL gets another one.
+            super().__init__(directory)
+        self.health: Final = tuple(f"127.0.0.1:{port + _PROCESSES + number}" for number in range(_PROCESSES))
         self._processes: Final = Processes(
             self.server.url, directory, port, "--groups", str(groups), count=_PROCESSES
         )
@@ -170,18 +166,8 @@ def _server_version() -> str:
 _VERSIONS: Final = versions(_server_version, "psycopg")
 
 
-class QuoratePostgres:
-    """``quorate serve --database``; see :class:`quorate.bench.load.runs.subjects.Subject`."""
-
-    name: Final = "quorate-postgres"
-    title: Final = "Quorate on PostgreSQL"
-    server: Final = name
-    note: Final = (
-        "an active process and a standby; PostgreSQL has no replica, syncs each commit, and its processor "
-        "time counts as the servers'"
-    )
-    workloads: Final = frozenset(loader.WORKLOADS)
-    spreads: Final = True
+class QuoratePostgres(QuorateSubject):
+    """``quorate serve --database`` under the Python client."""
 
     def missing(self) -> str | None:
         """What to install first, or None."""
@@ -195,14 +181,10 @@ class QuoratePostgres:
         """Starts a server and two processes, whatever ``nodes`` says. Raises RuntimeError."""
         return OnDatabase(directory, groups)
 
-    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
-        """The command line of the load."""
+    def _command(self, cluster: Cluster, arguments: LoaderArguments) -> list[str]:
         assert isinstance(cluster, OnDatabase)
-        arguments = LoaderArguments(
-            target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up,
-            pids=tuple(cluster.pids[:_PROCESSES]), health=cluster.health,
-        )
-        return arguments.command(loader.MODULE)
+        pids = arguments.pids[:_PROCESSES]  # `recovery` must not kill PostgreSQL.
+        return replace(arguments, pids=pids, health=cluster.health).command(loader.MODULE)
 
 
 class PostgresAlone:
@@ -235,7 +217,14 @@ class PostgresAlone:
         assert isinstance(cluster, Database)
         cluster.admit(shape.callers)
         arguments = LoaderArguments(target=cluster.target, shape=shape, seconds=seconds, warm_up=warm_up)
-        return arguments.command("quorate.bench.load.peers.postgres_load")
+        return arguments.command("quorate.bench.peers.postgres_load")
 
 
-ON_POSTGRES: Final[tuple[Subject, ...]] = (QuoratePostgres(), PostgresAlone())
+ON_POSTGRES: Final[tuple[Subject, ...]] = (
+    QuoratePostgres(
+        "quorate-postgres", "Quorate on PostgreSQL", workloads=frozenset(loader.WORKLOADS),
+        note="an active process and a standby; PostgreSQL has no replica, syncs each commit, and its CPU "
+        "time counts as the servers'",
+    ),
+    PostgresAlone(),
+)

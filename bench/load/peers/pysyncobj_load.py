@@ -1,6 +1,6 @@
 """The load generator for PySyncObj. It only asks the leading node to make the load in its own process.
 
-``python -m quorate.bench.load.peers.pysyncobj_load --target 127.0.0.1:7000,127.0.0.1:7001 --workload write``
+``python -m quorate.bench.peers.pysyncobj_load --target 127.0.0.1:7000,127.0.0.1:7001 --workload write``
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def run(arguments: LoaderArguments) -> Load:
 
 def main() -> None:
     """Runs the command line."""
-    module = "quorate.bench.load.peers.pysyncobj_load"
+    module = "quorate.bench.peers.pysyncobj_load"
     arguments = LoaderArguments.parse(module, "Load PySyncObj.", PYSYNCOBJ_WORKLOADS)
     conclude("pysyncobj", lambda: run(arguments))
 

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorate.bench.load.peers.serving import Servers, free_ports, make_directory, node_names
-from quorate.bench.load.runs.scratch import environment
+from quorate.bench.harness.launcher import environment
+from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.servers import Servers, make_directory, node_names
 
 
 class Periods(NamedTuple):
@@ -46,7 +47,7 @@ def command(data: Path, members: list[int], control: int, number: int, periods: 
     addresses = [f"127.0.0.1:{port}" for port in members]
     own = addresses.pop(number)
     return [
-        sys.executable, "-P", "-m", "quorate.bench.load.peers.pysyncobj_node",
+        sys.executable, "-P", "-m", "quorate.bench.peers.pysyncobj_node",
         "--own", own, "--others", ",".join(addresses), "--control", f"{control}",
         "--directory", str(data), "--tick-seconds", f"{periods.tick_seconds:g}",
         "--append-seconds", f"{periods.append_seconds:g}",

@@ -8,15 +8,9 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.peers.serving import (
-    CountingServers,
-    Servers,
-    find_program,
-    free_ports,
-    make_directory,
-    node_names,
-    said,
-)
+from quorate.bench.harness.launcher import find_program
+from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.servers import CountingServers, Servers, make_directory, node_names, said
 
 JARS: Final = Path(os.environ.get("ZOOKEEPER_JARS", "/usr/share/java"))
 """Where Debian puts ``zookeeper.jar``, which refers to the other jars that it needs."""

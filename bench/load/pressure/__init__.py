@@ -1,5 +1,5 @@
 """More load than a cluster can serve."""
 
-from quorate.bench.harness.programs.extras import require
+from quorate.bench.harness.program import require
 
-require(__name__, "hdrh", "bench")
+require("pressure", "hdrh", "bench")

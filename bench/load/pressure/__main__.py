@@ -17,16 +17,16 @@ from typing import Final
 
 import trio
 
-from quorate.bench.harness.nodes.beside import Beside, Latency
-from quorate.bench.harness.nodes.measured import SETTLE_SECONDS, WARM_UP_SECONDS, Nodes, nodes
-from quorate.bench.harness.programs.arguments import option
-from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
+from quorate.bench.harness.arguments import option, show
+from quorate.bench.harness.background import BackgroundWriters, Latency
+from quorate.bench.harness.program import Program
 from quorate.bench.load.pressure.connects import Dialler, Served
 from quorate.bench.load.runs.loops import drive
 from quorate.bench.load.runs.operations import operation, prepare
 from quorate.bench.load.runs.recording import Seen
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.sampling import resident_mb, spent
+from quorate.bench.load.scenario.nodes import SETTLE_SECONDS, WARM_UP_SECONDS, Nodes, nodes
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import split_address
 from quorate.router.client.client import Client, connect
@@ -57,7 +57,7 @@ def run(arguments: argparse.Namespace) -> None:
             phases[name](cluster, arguments)
             after = cluster.run(terms, cluster)
             changed = sum(after[group] != term for group, term in before.items())
-            print(f"{name}: elections in {changed} of {len(before)} groups", flush=True)
+            show(f"{name}: elections in {changed} of {len(before)} groups")
 
 
 async def terms(cluster: Nodes) -> dict[int, int]:
@@ -81,9 +81,8 @@ def overload(cluster: Nodes, arguments: argparse.Namespace) -> None:
         seen, lost = cluster.run(write_all, cluster.target, shape, arguments.clients, arguments.seconds)
         rates.append(len(seen.latencies) / seen.seconds)
         errors = f"{seen.errors} errors, the last one {seen.last_error!r}" if seen.errors else "no errors"
-        print(f"{shape.callers} callers: {rates[-1]:.0f} writes a second, {errors}, {lost} sessions lost",
-              flush=True)
-    print(f"five times the load: {rates[1] / rates[0]:.0%} of the throughput", flush=True)
+        show(f"{shape.callers} callers: {rates[-1]:.0f} writes a second, {errors}, {lost} sessions lost")
+    show(f"five times the load: {rates[1] / rates[0]:.0%} of the throughput")
 
 
 async def write_all(url: str, shape: Shape, clients: int, seconds: float) -> tuple[Seen, int]:
@@ -127,43 +126,42 @@ def new_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
     with Dialler(_addresses(cluster)) as dialler:
         before = _cpu_seconds(cluster)
         time.sleep(arguments.seconds)
-        at_rest = _cpu_seconds(cluster) - before
+        idle_s = _cpu_seconds(cluster) - before
         served = dialler.come_and_go(arguments.rate, arguments.seconds)
-        spent_s = _cpu_seconds(cluster) - before - at_rest * (1 + served.seconds / arguments.seconds)
-        there, here = (one / served.connections * 1e6 for one in (spent_s, served.cpu_seconds))
-        print(f"a connection takes {there:.0f} µs of processor time on its node, and {here:.0f} µs here",
-              flush=True)
-        with Beside(cluster.url()) as beside:
-            _compare(arguments, beside, dialler)
+        spent_s = _cpu_seconds(cluster) - before - idle_s * (1 + served.seconds / arguments.seconds)
+        on_node, on_client = (one / served.connections * 1e6 for one in (spent_s, served.cpu_seconds))
+        show(f"a connection takes {on_node:.0f} µs of CPU time on its node, and {on_client:.0f} µs here")
+        with BackgroundWriters(cluster.url()) as writers:
+            _compare(arguments, writers, dialler)
 
 
 def idle_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
     """Opens many connections and leaves them open. Measures other callers before and meanwhile, also while
     more connections come and go."""
-    with Beside(cluster.url()) as beside, Dialler(_addresses(cluster)) as dialler:
-        print(f"without idle connections: {beside.measure(arguments.seconds)}", flush=True)
+    with BackgroundWriters(cluster.url()) as writers, Dialler(_addresses(cluster)) as dialler:
+        show(f"without idle connections: {writers.measure(arguments.seconds)}")
         memory = _resident_mib(cluster)
         took = dialler.keep(arguments.connections)
-        print(f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
-              f"{_resident_mib(cluster) - memory:.0f} MiB", flush=True)
+        show(f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
+             f"{_resident_mib(cluster) - memory:.0f} MiB")
         time.sleep(SETTLE_SECONDS)
-        _compare(arguments, beside, dialler)
+        _compare(arguments, writers, dialler)
 
 
-def _compare(arguments: argparse.Namespace, beside: Beside, dialler: Dialler) -> None:
+def _compare(arguments: argparse.Namespace, writers: BackgroundWriters, dialler: Dialler) -> None:
     """Measures the other callers with and without new connections in turns, since other programs disturb some
     of them."""
     turn = arguments.seconds / TURNS
     usual, pressed, served = list[Latency](), list[Latency](), list[Served]()
     for _ in range(TURNS):
-        usual.append(beside.measure(turn))
+        usual.append(writers.measure(turn))
         served.append(dialler.come_and_go(arguments.rate, turn))
-        pressed.append(beside.take())
+        pressed.append(writers.take())
     p99, pressed_p99 = (median(one.p99_ms for one in found) for found in (usual, pressed))
     rate = sum(one.connections for one in served) / sum(one.seconds for one in served)
-    print(f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
+    show(f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
           f"{rate:.0f} new connections a second; the slowest was greeted after "
-          f"{max(one.slowest_ms for one in served):.0f} ms", flush=True)
+          f"{max(one.slowest_ms for one in served):.0f} ms")
 
 
 def _addresses(cluster: Nodes) -> list[tuple[str, int]]:
@@ -181,8 +179,8 @@ def slow_readers(cluster: Nodes, arguments: argparse.Namespace) -> None:
     """Makes clients ask for much and read nothing, and measures the memory of the nodes."""
     before = _resident_mib(cluster)
     open_after, most = cluster.run(_read_nothing, arguments.readers, cluster)
-    print(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
-          f"{open_after} were still connected after {SILENCE_SECONDS} s", flush=True)
+    show(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
+          f"{open_after} were still connected after {SILENCE_SECONDS} s")
 
 
 async def _read_nothing(readers: int, cluster: Nodes) -> tuple[int, float]:
@@ -219,21 +217,19 @@ def _resident_mib(cluster: Nodes) -> float:
 
 def main() -> None:
     """Runs the command line."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.bench.pressure", description=__doc__)
-    option(parser, "--phases", "what to measure, in this order", default="overload,connects,idle,readers")
-    option(parser, "--callers", "callers for the best throughput", type=int, default=256)
-    option(parser, "--clients", "clients that they share", type=int, default=8)
-    option(parser, "--connections", "idle connections", type=int, default=10_000)
-    option(parser, "--rate", "new connections a second", type=int, default=1000)
-    option(parser, "--readers", "clients that do not read", type=int, default=100)
-    option(parser, "--groups", "data groups", type=int, default=4)
-    option(parser, "--seconds", "length of the phases", type=float, default=10)
-    option(parser, "--port", "port of the first node", type=int, default=30400)
-    arguments = parser.parse_args()
-    with failing_in_one_line("quorate.bench.pressure"):
+    program = Program("pressure", __doc__)
+    option(program, "--phases", "what to measure, in this order", default="overload,connects,idle,readers")
+    option(program, "--callers", "callers for the best throughput", type=int, default=256)
+    option(program, "--clients", "clients that they share", type=int, default=8)
+    option(program, "--connections", "idle connections", type=int, default=10_000)
+    option(program, "--rate", "new connections a second", type=int, default=1000)
+    option(program, "--readers", "clients that do not read", type=int, default=100)
+    option(program, "--groups", "data groups", type=int, default=4)
+    option(program, "--seconds", "length of the phases", type=float, default=10)
+    option(program, "--port", "port of the first node", type=int, default=30400)
+    with program.running() as arguments:
         run(arguments)
 
 
 if __name__ == "__main__":
-    end_by_term()
     main()

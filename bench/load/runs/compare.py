@@ -89,7 +89,7 @@ def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison
     found = Comparison(notes=list(_differences(old, new)))
     olds, news = ({(one.subject, one.shape): one for one in group(run.measurements)} for run in (old, new))
     for key in sorted((*olds, *(key for key in news if key not in olds)), key=_place):
-        _add(found, *key, ("old", olds.get(key)), ("new", news.get(key)), threshold)
+        _add(found, key, ("old", olds.get(key)), ("new", news.get(key)), threshold)
     return found
 
 
@@ -100,20 +100,21 @@ def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Compa
     for peer in dict.fromkeys(subject for subject, _ in medians if subject != base):
         for shape in sorted({shape for subject, shape in medians if subject in (peer, base)}, key=_by_load):
             theirs, ours = (medians.get((name, shape)) for name in (peer, base))
-            _add(found, peer, shape, (peer, theirs), (base, ours), threshold)
+            _add(found, (peer, shape), (peer, theirs), (base, ours), threshold)
     return found
 
 
 def _add(
-    found: Comparison, subject: str, shape: Shape, old: tuple[str, Medians | None],
+    found: Comparison, key: tuple[str, Shape], old: tuple[str, Medians | None],
     new: tuple[str, Medians | None], threshold: float,
 ) -> None:
     """Adds the figures of one load."""
+    subject, shape = key
     olds, news = (_judgeable(side[1]) for side in (old, new))
     for name in (name for name in olds if name in news):
         if name != FAILED.name or olds[name].high or news[name].high:
             verdict = judge(name, olds[name], news[name], threshold)
-            found.lines.append(Compared(subject, shape, name, olds[name], news[name], verdict))
+            found.lines.append(Compared(subject, shape, name, olds[name], news[name], verdict=verdict))
     for (side, _), mine, others in ((old, olds, news), (new, news, olds)):
         if only := tuple(name for name in mine if name not in others and name != FAILED.name):
             found.alone.append(Unmatched(subject, shape, side, only))

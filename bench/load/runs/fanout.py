@@ -15,7 +15,7 @@ from typing import Final
 
 import anyio
 
-from quorate.bench.load.runs.recording import Latencies, LoadFailed, Pace
+from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFailed, Pace
 from quorate.bench.load.runs.results import Load
 
 WATCHERS: Final = 1000
@@ -54,7 +54,7 @@ class Board:
         if self._watchers_at[before]:
             return
         del self._watchers_at[before]
-        if before > len(self.arrived):
+        if before > len(self.arrived):  # A slower watcher still lacks an earlier event.
             return
         now = time.perf_counter()
         while len(self.arrived) not in self._watchers_at:
@@ -75,15 +75,14 @@ Put = Callable[[int], Awaitable[int]]
 """Writes for the caller with this number. Returns a number by which writes can be ordered."""
 
 
-async def measure(
-    board: Board, put: Put, callers: int, warm_up: float, seconds: float, begun: Callable[[], None]
-) -> Load:
+async def measure(board: Board, put: Put, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
     """Writes for some time, after the warm-up. Raises LoadFailed or TimeoutError."""
-    if warm_up:
-        await _run(board, put, callers, warm_up)
+    callers = arguments.shape.callers
+    if arguments.warm_up:
+        await _run(board, put, callers, arguments.warm_up)
     begun()
     cpu = time.process_time()
-    latencies, elapsed = await _run(board, put, callers, seconds)
+    latencies, elapsed = await _run(board, put, callers, arguments.seconds)
     cpu = time.process_time() - cpu
     operations, extra = len(latencies) * len(board.watchers), {"writes_per_s": len(latencies) / elapsed}
     return latencies.load(operations, elapsed, cpu_seconds=cpu, extra=extra)

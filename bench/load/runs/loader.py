@@ -1,4 +1,4 @@
-"""The load generator for Quorate: ``python -m quorate.bench.load.runs.loader --target URL --workload write
+"""The load generator for Quorate: ``python -m quorate.bench.runs.loader --target URL --workload write
 --callers 64``.
 
 All callers run in one process. They share one client, or ``--clients`` of them. It prints a
@@ -34,7 +34,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, connect
 from quorate.shards.node.embedded.embedding import embedded
 
-MODULE: Final = "quorate.bench.load.runs.loader"
+MODULE: Final = "quorate.bench.runs.loader"
 CALLS: Final = (
     "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "queue", "sessions",
     "semaphore", "read-write-lock",

@@ -55,10 +55,10 @@ async def drive(
             for operation in operations:
                 tasks.start_soon(_repeat, operation, pace, seen, failures)
         else:
-            due = DueCalls()
+            due = DueCalls(pace)
             for operation in operations:
-                tasks.start_soon(_call_when_due, operation, due, pace, seen, failures)
-            await due.schedule(pace)
+                tasks.start_soon(due.call, operation, seen, failures)
+            await due.schedule()
     seen.seconds, seen.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
     seen.given_up = pace.given_up
     return seen
@@ -81,33 +81,19 @@ async def _repeat(operation: Operation, pace: Pace, seen: Seen, failures: Failur
             began = now
 
 
-async def _call_when_due(
-    operation: Operation, calls: DueCalls, pace: Pace, seen: Seen, failures: Failures
-) -> None:
-    clock, record = time.perf_counter, seen.latencies.record
-    while (due := await calls.take()) is not None:
-        if pace.gives_up(clock()):
-            continue
-        try:
-            await operation()
-        except failures as error:
-            seen.fail(error)
-        else:
-            record(clock() - due)
-
-
 class DueCalls:
     """Hands each call to an idle caller when it is due, or to the first that becomes idle."""
 
-    def __init__(self) -> None:
+    def __init__(self, pace: Pace) -> None:
+        self._pace: Final = pace
         self._due: Final[deque[float]] = deque()
         self._idle: Final[deque[anyio.Event]] = deque()
         self._is_over = False
 
-    async def schedule(self, pace: Pace) -> None:
+    async def schedule(self) -> None:
         """Runs until the last call was due."""
         with closing(Alarm()) as alarm:
-            while (due := pace.next(time.perf_counter())) is not None:
+            while (due := self._pace.next(time.perf_counter())) is not None:
                 if alarm.set(due):
                     await anyio.wait_readable(alarm)
                     alarm.clear()
@@ -118,7 +104,20 @@ class DueCalls:
         for event in self._idle:
             event.set()
 
-    async def take(self) -> float | None:
+    async def call(self, operation: Operation, seen: Seen, failures: Failures) -> None:
+        """Runs one caller."""
+        clock, record, pace = time.perf_counter, seen.latencies.record, self._pace
+        while (due := await self._take()) is not None:
+            if pace.gives_up(clock()):
+                continue
+            try:
+                await operation()
+            except failures as error:
+                seen.fail(error)
+            else:
+                record(clock() - due)
+
+    async def _take(self) -> float | None:
         """When the next call was due. Waits until there is one; None after the last."""
         while not self._due:
             if self._is_over:

@@ -78,7 +78,7 @@ def merge(runs: Sequence[Run], base: str) -> Merged:
     shown = sorted((one for one in subjects.values() if one.name in having), key=lambda one: one.name != base)
     missing = [one for one in subjects.values() if one.name not in having]
     by_load = {(one.subject, one.shape): one for one in group(measurements)}
-    return Merged(list(runs), base, shown, missing, by_load, failed)
+    return Merged(list(runs), base, subjects=shown, missing=missing, by_load=by_load, failed=failed)
 
 
 def _names(

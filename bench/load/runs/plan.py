@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import HOLDING, OPEN_CALLERS, WORKLOADS, Workload, check_clients
+from quorate.bench.load.runs.workloads import HOLDING, OPEN_CALLERS, WORKLOADS, check_clients
 
 START_S: Final = 5.0
 """To start and stop a cluster, roughly."""
@@ -32,7 +32,10 @@ def shapes(
         kind = WORKLOADS[name]
         if rate is not None and not kind.at_rate:
             raise ValueError(f"calls of {name} cannot be begun at a rate")
-        counts = _counts(kind, callers, clients, rate)
+        asked = kind.callers if kind.fixed_callers else callers
+        if rate is not None and not asked and not clients:
+            asked = (OPEN_CALLERS,)
+        counts = kind.counts(asked, clients)
         sizes = (value_bytes or kind.value_bytes or (128,)) if kind.has_values else (128,)
         for group_count in groups:
             for size in sizes:
@@ -45,20 +48,6 @@ def shapes(
                     found[shape] = None
     # A killed node has lost its caches and leads fewer groups, which would change later measurements.
     return sorted(found, key=lambda shape: shape.workload == "recovery")
-
-
-def _counts(
-    kind: Workload, callers: Sequence[int] | None, clients: Sequence[int] | None, rate: float | None
-) -> list[tuple[int, int]]:
-    """The numbers of callers and of clients in each load of a workload."""
-    if kind.holds:
-        return [(count, count) for count in clients or callers or kind.callers]
-    counts = kind.callers if kind.fixed_callers else callers
-    if counts is None:
-        if clients is not None:
-            return [(count, count) for count in clients]
-        counts = kind.callers if rate is None else (OPEN_CALLERS,)
-    return [(count, client_count) for count in counts for client_count in clients or (1,)]
 
 
 @dataclass(frozen=True, slots=True)

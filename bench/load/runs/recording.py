@@ -20,6 +20,8 @@ from typing import Any, Final
 
 import msgspec
 
+from quorate.bench.harness.arguments import show
+from quorate.bench.harness.program import first_cause
 from quorate.bench.load.runs.results import Load, Shape
 from quorate.bench.load.runs.workloads import WORKLOADS, check_clients
 
@@ -226,12 +228,11 @@ class LoaderArguments:
         given = parser.parse_args(arguments)
         if given.clients is not None and not 1 <= given.clients <= CALLERS_MAX:
             parser.error(f"--clients {given.clients}: expected 1 to {CALLERS_MAX:,}")
-        kind, clients = WORKLOADS[given.workload], given.clients or 1
-        callers = given.callers if given.callers is not None else given.clients or kind.callers[-1]
-        if not 1 <= callers <= CALLERS_MAX:
-            parser.error(f"--callers {callers}: expected 1 to {CALLERS_MAX:,}")
-        if kind.holds:
-            callers = clients = given.clients or callers
+        asked = ([number] if number is not None else None for number in (given.callers, given.clients))
+        callers, clients = WORKLOADS[given.workload].counts(*asked)[-1]
+        for number in (given.callers, callers):
+            if number is not None and not 1 <= number <= CALLERS_MAX:
+                parser.error(f"--callers {number}: expected 1 to {CALLERS_MAX:,}")
         if clients > 1 and not spreads:
             parser.error(f"--clients {clients}: this load has only one client; leave out --clients")
         try:
@@ -263,20 +264,17 @@ def peak_mb() -> float:
 
 def print_begun() -> None:
     """Tells the harness that the measurement begins: it counts the servers' costs from here on."""
-    sys.stdout.write(f"{BEGUN}\n")
-    sys.stdout.flush()
+    show(BEGUN)
 
 
 def print_ended() -> None:
     """Tells the harness that the measurement is over: closing the clients is no cost of the calls."""
-    sys.stdout.write(f"{ENDED}\n")
-    sys.stdout.flush()
+    show(ENDED)
 
 
 def print_load(load: Load) -> None:
     """Prints the result, as the last line of standard output."""
-    sys.stdout.write(msgspec.json.encode(load).decode() + "\n")
-    sys.stdout.flush()
+    show(msgspec.json.encode(load).decode())
 
 
 def settle_process() -> None:
@@ -300,10 +298,3 @@ def conclude(name: str, make: Callable[[], Load], failures: tuple[type[BaseExcep
             words = "the load did not end in time"
         sys.exit(f"{name}: {type(cause).__name__}{f': {words}' if words else ''}")
     print_load(load)
-
-
-def first_cause(error: BaseException) -> BaseException:
-    """The first error within a group of errors."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error

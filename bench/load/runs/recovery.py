@@ -6,7 +6,7 @@ import os
 import signal
 import time
 from array import array
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from itertools import count, pairwise
@@ -15,7 +15,7 @@ from typing import Final
 import anyio
 
 from quorate.bench.load.runs.loops import Failures
-from quorate.bench.load.runs.recording import LoadFailed, Seen
+from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Seen
 from quorate.bench.load.runs.results import Load
 from quorate.bench.load.runs.sampling import age_s, command_line, processes_of
 
@@ -82,12 +82,10 @@ class Writer:
         return max(gaps)
 
 
-async def measure(
-    system: System, pids: Sequence[int], keys: int, warm_up: float, seconds: float,
-    begun: Callable[[], None],
-) -> Load:
+async def measure(system: System, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
     """The writes, with ``gap_s`` and ``serving_s``. Raises LoadFailed if the server does not come back."""
-    await Writer(system, keys).run_during(partial(anyio.sleep, warm_up))
+    pids, keys, seconds = arguments.pids, arguments.shape.keys, arguments.seconds
+    await Writer(system, keys).run_during(partial(anyio.sleep, arguments.warm_up))
     begun()
     cpu, began = time.process_time(), time.perf_counter()
     killed = serving_s = 0.0

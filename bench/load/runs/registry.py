@@ -8,29 +8,46 @@ from quorate.bench.load.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.load.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.load.peers.go_clients import GO_CLIENTS
 from quorate.bench.load.peers.postgres_subjects import ON_POSTGRES
+from quorate.bench.load.runs.loader import CALLS
 from quorate.bench.load.runs.quorate_subject import (
     LOSSY,
     QUORATE,
-    QUORATE_ASYNCIO,
-    QUORATE_BARE,
     QUORATE_EMBEDDED,
-    QUORATE_METRICS,
     QUORATE_NOPAXOS,
-    QUORATE_ONE,
     QUORATE_TLS,
-    QUORATE_TOGETHER,
-    QUORATE_UVLOOP,
+    QuorateSubject,
 )
 from quorate.bench.load.runs.subjects import Subject
+from quorate.bench.load.runs.workloads import HOLDING
 
+
+def _on_loop(loop: str) -> Subject:
+    return QuorateSubject(
+        f"quorate-{loop}", f"Quorate, client on {loop}", workloads=frozenset(CALLS), needs=loop,
+        load_flags=["--loop", loop],
+    )
+
+
+_ONE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)
 _OWN: Final[tuple[Subject, ...]] = (
-    QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
-    QUORATE_EMBEDDED, QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY, QUORATE_BARE,
+    QUORATE,
+    QUORATE_TLS,
+    QuorateSubject(
+        "quorate-metrics", "Quorate, metrics read", reads_metrics=True,
+        note="the metrics of the first node are read each second",
+    ),
+    _on_loop("asyncio"), _on_loop("uvloop"), QUORATE_ETCD, _ONE, QUORATE_EMBEDDED,
+    QuorateSubject(
+        "quorate-together", "Quorate, one node leads", leaders="together",
+        note="as `quorate dev` runs by default",
+    ),
+    QUORATE_NOPAXOS,
+    *LOSSY,
+    QuorateSubject(
+        "quorate-bare", "Quorate, bare sessions", workloads=HOLDING, load_flags=["--system", "quorate-bare"],
+        note="the sessions of the Python client, without its event loop",
+    ),
 )
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
-_SPECIAL: Final[tuple[Subject, ...]] = (
-    QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_TOGETHER,
-    QUORATE_NOPAXOS, *LOSSY, QUORATE_BARE, *GO_CLIENTS, *ON_POSTGRES,
-)
-USUAL: Final = tuple(name for name, subject in SUBJECTS.items() if subject not in _SPECIAL)
-"""Those that are measured unless others are named."""
+USUAL: Final = tuple(subject.name for subject in (QUORATE, _ONE, QUORATE_EMBEDDED, *PEERS))
+"""The systems that are measured unless others are named."""

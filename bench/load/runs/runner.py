@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import os
 import select
+import signal
 import subprocess
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryFile
-from typing import IO, Final, Protocol
+from tempfile import NamedTemporaryFile
+from typing import Final, Protocol
 
 import msgspec
 
+from quorate.bench.harness.launcher import Child, a_directory
 from quorate.bench.load.runs.plan import START_S, ClusterPlan, Plan, Step
 from quorate.bench.load.runs.recording import BEGUN, ENDED
 from quorate.bench.load.runs.results import Cost, Failed, Load, Measurement, Run, Shape, SubjectInfo, write
 from quorate.bench.load.runs.sampling import Meter, spent
-from quorate.bench.load.runs.scratch import a_directory, environment
 from quorate.bench.load.runs.subjects import Cluster, CountsSyncs, HasDatabase, Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
 
@@ -42,7 +43,7 @@ class Follower(Protocol):
         """A measurement ended or failed."""
 
 
-class StepFailed(Exception):
+class StepFailed(RuntimeError):
     """A measurement failed, and the text says why."""
 
 
@@ -178,7 +179,7 @@ class Runner:
         except (ProcessLookupError, ServerEnded):
             last = " ".join(cluster.last_words().split())[-_WORDS_CHARACTERS:]
             return _failed(step, shape, f"{ServerEnded()}; the last output: {last}")
-        except (StepFailed, RuntimeError, OSError) as error:
+        except (RuntimeError, OSError) as error:
             return _failed(step, shape, str(error))
         return Measurement(subject=step.subject.name, shape=shape, repeat=step.repeat, load=load, cost=cost)
 
@@ -217,11 +218,9 @@ def _failed(step: Step, shape: Shape, reason: str) -> Failed:
 def run_load(command: list[str], limit_s: float, observer: Observer, servers: Sequence[int]) -> Load:
     """Runs the process of a load to its end. Raises ServerEnded if one of ``servers`` ends, StepFailed if
     the load fails, and what the observer raises."""
-    with TemporaryFile() as errors:
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=environment(),
-            process_group=0,
-        )
+    with NamedTemporaryFile() as errors:
+        child = Child(command, Path(errors.name), stdout=subprocess.PIPE, process_group=0)
+        process = child.process
         try:
             observer.begin(process.pid)
             last, has_ended = b"", False
@@ -230,16 +229,16 @@ def run_load(command: list[str], limit_s: float, observer: Observer, servers: Se
                     observer.begin(process.pid)
                 elif line.strip():
                     last = line
+                    # Some loads print no `measured`, so any line may be the end of the measurement.
                     if not has_ended:
                         observer.end()
                     has_ended = has_ended or line.strip() == ENDED.encode()
             code = process.wait()
         finally:
-            if process.poll() is None:
-                process.kill()
-                process.wait()
+            child.end(signal.SIGKILL)
         if code != 0:
-            raise StepFailed(last_words(errors) or f"the load ended with code {code}")
+            silent = f"the load exited with code {code}"
+            raise StepFailed(child.last_words() if child.said().strip() else silent)
     try:
         return msgspec.json.decode(last, type=Load)
     except msgspec.DecodeError:
@@ -278,10 +277,3 @@ def _check(servers: Sequence[int]) -> None:
 def _meter(cluster: Cluster, counts_syncs: bool) -> Meter:
     syncs = cluster.syncs if counts_syncs and isinstance(cluster, CountsSyncs) else None
     return Meter(cluster.pids, syncs, cluster.database_pid if isinstance(cluster, HasDatabase) else None)
-
-
-def last_words(errors: IO[bytes]) -> str:
-    """The last line that a process wrote to a file."""
-    errors.seek(0)
-    lines = errors.read().decode(errors="replace").strip().splitlines()
-    return lines[-1] if lines else ""

@@ -100,10 +100,7 @@ async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fano
                 receive = partial(board.receive, number)
                 await nursery.start(_watch, addresses[number % len(addresses)], request, receive)
         entries, value = client.map(FANOUT, pinned=True), b"x" * shape.value_bytes
-        load = await fanout.measure(
-            board, lambda caller: entries.put(caller, value), shape.callers, arguments.warm_up,
-            arguments.seconds, begun,
-        )
+        load = await fanout.measure(board, lambda caller: entries.put(caller, value), arguments, begun)
         nursery.cancel_scope.cancel()
     return load
 
@@ -176,9 +173,7 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
             serves=lambda number: _is_ready(health[number]) if health else serves(addresses[number]),
             failures=(QuorateError,),
         )
-        return await recovery.measure(
-            system, pids, arguments.shape.keys, arguments.warm_up, arguments.seconds, begun
-        )
+        return await recovery.measure(system, arguments, begun)
 
 
 async def _leader(client: Client, addresses: Sequence[str]) -> int:

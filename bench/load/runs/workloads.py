@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -38,6 +39,13 @@ class Workload:
     """Default sizes of values, if they are swept."""
     load: str = ""
     """The workload that load generators run for it, if it is another one."""
+
+    def counts(self, callers: Sequence[int] | None, clients: Sequence[int] | None) -> list[tuple[int, int]]:
+        """The pairs of callers and clients for ``--callers`` and ``--clients``. A lock holder is one client
+        with one caller, and so is each client if only ``--clients`` is given."""
+        if self.holds or (clients and not callers):
+            return [(count, count) for count in clients or callers or self.callers]
+        return [(count, spread) for count in callers or self.callers for spread in clients or (1,)]
 
 
 def check_clients(workload: str, callers: int, clients: int) -> None:
@@ -170,4 +178,5 @@ WORKLOADS: Final[dict[str, Workload]] = {
 }
 """By name. Results of a workload with ``load`` are kept under that name."""
 HOLDING: Final = frozenset(name for name, kind in WORKLOADS.items() if kind.holds)
-"""The workloads of ``quorate.bench.fleet``."""
+HOLDING_MODULE: Final = "quorate.bench.fleet"
+"""The load generator for the workloads in ``HOLDING``."""

@@ -1,5 +1,5 @@
 """Measures Celery on Quorate, beside Redis and RabbitMQ."""
 
-from quorate.bench.harness.programs.extras import require
+from quorate.bench.harness.program import require
 
-require(__name__, "celery", "celery")
+require("tasks", "celery", "celery")

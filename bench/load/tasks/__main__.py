@@ -7,32 +7,21 @@ redis-server, rabbitmq-server, rabbitmqctl and epmd on the PATH, and Python's cl
 
 from __future__ import annotations
 
-import argparse
 import os
 import statistics
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 
-from quorate.bench.harness.programs.arguments import count, directory, option, say
-from quorate.bench.harness.programs.ending import end_by_term, failing_in_one_line
-from quorate.bench.load.peers.serving import make_directory
+from quorate.bench.harness.arguments import count, directory, listed, option, say
+from quorate.bench.harness.launcher import a_directory
+from quorate.bench.harness.program import Program
+from quorate.bench.harness.servers import make_directory
 from quorate.bench.load.runs.machine import describe
-from quorate.bench.load.runs.scratch import a_directory
 from quorate.bench.load.tasks.brokers import BROKERS
-from quorate.bench.load.tasks.measuring import Figures, measure
-
-PROGRAM = "python -m quorate.bench.tasks"
+from quorate.bench.load.tasks.measuring import Round, measure
 
 
-def brokers(text: str) -> list[str]:
-    """Names of brokers, separated by commas."""
-    names = list(dict.fromkeys(text.split(",")))
-    if not set(names) <= BROKERS.keys():
-        raise argparse.ArgumentTypeError(f"{text!r}: expected some of {','.join(BROKERS)}")
-    return names
-
-
-def table(rounds: Mapping[str, Sequence[Figures]]) -> str:
+def table(rounds: Mapping[str, Sequence[Round]]) -> str:
     """The medians of each broker, and the first broker's as multiples of each other one's."""
     medians = {name: [*map(statistics.median, zip(*found, strict=True))] for name, found in rounds.items()}
     rows = [["", "published/s", "run/s", "whole way/s", "one task, ms"]]
@@ -46,20 +35,18 @@ def table(rounds: Mapping[str, Sequence[Figures]]) -> str:
 
 def main() -> None:
     """Measures, and prints the table."""
-    parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
-    option(parser, "--brokers", "which ones to measure", type=brokers, default=",".join(BROKERS))
-    option(parser, "--tasks", "how many tasks each rate is measured with", type=count, default=2000)
-    option(parser, "--rounds", "how often each broker is measured", type=count, default=3)
-    option(parser, "--data", "a directory on the disk for the brokers' data", type=directory)
-    given = parser.parse_args()
-    end_by_term()
-    with failing_in_one_line(PROGRAM), a_directory(given.data) as scratch, ExitStack() as running:
+    program = Program("tasks", __doc__)
+    option(program, "--brokers", "to measure", type=listed(BROKERS, "broker"), default=",".join(BROKERS))
+    option(program, "--tasks", "how many tasks each rate is measured with", type=count, default=2000)
+    option(program, "--rounds", "how often each broker is measured", type=count, default=3)
+    option(program, "--data", "a directory on the disk for the brokers' data", type=directory)
+    with program.running() as given, a_directory(given.data) as scratch, ExitStack() as running:
         machine = describe(scratch)
         urls = {}
-        for name in given.brokers:
+        for name in dict.fromkeys(given.brokers):
             say(f"starting {name}")
             urls[name] = running.enter_context(BROKERS[name](make_directory(scratch, name)))
-        rounds: dict[str, list[Figures]] = {name: [] for name in urls}
+        rounds: dict[str, list[Round]] = {name: [] for name in urls}
         for number in range(1, given.rounds + 1):
             for name, url in urls.items():
                 rounds[name].append(measure(url, given.tasks, scratch))

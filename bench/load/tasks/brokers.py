@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import socket
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from importlib.util import find_spec
@@ -14,9 +12,10 @@ from typing import Final
 
 from kombu import Connection
 
+from quorate.bench.harness.launcher import find_program, run
 from quorate.bench.harness.nodes.cluster import Cluster
-from quorate.bench.load.peers.serving import Servers, find_program, free_ports, node_names
-from quorate.bench.load.runs.scratch import free_node_port
+from quorate.bench.harness.ports import free_node_port, free_ports, listens
+from quorate.bench.harness.servers import Servers, node_names
 from quorate.bench.load.tasks.app import TRANSPORT
 
 NODES: Final = 3
@@ -31,11 +30,6 @@ def _program(name: str, package: str) -> str:
     if path is None:
         raise RuntimeError(f"{name} is not on the PATH; install {package}, or leave it out of --brokers")
     return path
-
-
-def _listens(port: int) -> bool:
-    with socket.create_connection(("127.0.0.1", port), timeout=1):
-        return True
 
 
 @contextmanager
@@ -60,7 +54,7 @@ def redis(directory: Path) -> Iterator[str]:
     program, (port,), servers = _program("redis-server", "redis-server"), free_ports(1), Servers(directory)
     try:
         servers.start("redis", [program, "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
-        servers.wait(lambda: _listens(port))
+        servers.wait(lambda: listens(port))
         yield f"redis://127.0.0.1:{port}"
     finally:
         servers.stop()
@@ -89,7 +83,7 @@ def rabbitmq(directory: Path) -> Iterator[str]:
     mapper, servers = Servers(directory), Servers(directory)
     try:
         mapper.start("epmd", [epmd], common)
-        mapper.wait(lambda: _listens(epmd_port))
+        mapper.wait(lambda: listens(epmd_port))
         for name, port, peer_port in zip(names, ports[:NODES], ports[NODES:], strict=True):
             settings = directory / f"{name}.conf"
             settings.write_text("\n".join([f"listeners.tcp.1 = 127.0.0.1:{port}", *members, ""]))
@@ -98,11 +92,8 @@ def rabbitmq(directory: Path) -> Iterator[str]:
                 "RABBITMQ_CONFIG_FILE": str(settings),
             }
             servers.start(name, [server], {**common, **own})
-        servers.wait(lambda: all(map(_listens, ports[:NODES])), RABBITMQ_START_SECONDS)
-        command = [control, "--node", names[0], "await_online_nodes", str(NODES)]
-        joined = subprocess.run(command, env=common, capture_output=True, text=True, check=False)
-        if joined.returncode:
-            raise RuntimeError(f"RabbitMQ's nodes have not formed a cluster: {joined.stderr.strip()}")
+        servers.wait(lambda: all(map(listens, ports[:NODES])), RABBITMQ_START_SECONDS)
+        run([control, "--node", names[0], "await_online_nodes", str(NODES)], "rabbitmqctl", env=common)
         yield f"amqp://127.0.0.1:{ports[0]}"
     finally:
         servers.stop()

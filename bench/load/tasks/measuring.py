@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 import statistics
-import sys
 import time
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from kombu import pools
 
-from quorate.bench.load.peers.serving import Servers
+from quorate.bench.harness.launcher import bench_command
+from quorate.bench.harness.servers import Servers
 from quorate.bench.load.tasks.app import TIMES, make_app
 
 WARM_UP: Final = 50
@@ -21,7 +21,7 @@ SINGLES: Final = 100
 WAIT_SECONDS: Final = 300.0
 
 
-class Figures(NamedTuple):
+class Round(NamedTuple):
     """The results of a round."""
 
     publish: float
@@ -34,7 +34,7 @@ class Figures(NamedTuple):
     """The median time from the start of a publish to the run, for a worker that is idle."""
 
 
-def measure(url: str, tasks: int, directory: Path) -> Figures:
+def measure(url: str, tasks: int, directory: Path) -> Round:
     """Starts a worker, and ends it again. Raises RuntimeError if it fails, or runs a task twice."""
     file, worker = directory / "times", Servers(directory)
     file.write_bytes(b"")
@@ -60,7 +60,7 @@ def measure(url: str, tasks: int, directory: Path) -> Figures:
         try:
             publish(note, WARM_UP)
             publish_seconds = publish(note, tasks)
-            command = [sys.executable, "-P", "-m", "quorate.bench.load.tasks.app", url, str(file)]
+            command = bench_command("tasks.app", url, str(file))
             worker.start("worker", command, {**os.environ, "C_FORCE_ROOT": "1"})
             runs = [ran for _, ran in last_times(tasks + 1)]
             publish(note, tasks)
@@ -72,7 +72,7 @@ def measure(url: str, tasks: int, directory: Path) -> Figures:
         finally:
             worker.stop()
             pools.reset()  # kombu shares them among all applications with the same URL.
-    return Figures(
+    return Round(
         publish=tasks / publish_seconds,
         run=tasks / (max(runs) - min(runs)),
         whole=tasks / (max(ran for _, ran in both) - min(began for began, _ in both)),

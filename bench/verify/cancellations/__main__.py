@@ -20,6 +20,7 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import anyio
@@ -155,7 +156,9 @@ async def cancel_randomly(
     async with connect(url) as client, connect(url) as other:
         name = f"cancelled {seed} {loop}"
         lose = client.session.lose if loses else None
-        return await Cancellations(client, other, count, random.Random(seed), name, loop, lose).run()
+        return await Cancellations(
+            client, other, count, random.Random(seed), name, loop=loop, lose=lose
+        ).run()
 
 
 def _interrupt(url: str, count: int, seed: int, style: str) -> int:
@@ -188,10 +191,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.interrupt is not None:
         return _interrupt(options.url, options.count, options.seed, options.interrupt)
     try:
-        tally = anyio.run(
-            cancel_randomly, options.url, options.count, options.seed, options.loop, options.lose_sessions,
-            backend=options.loop,
-        )
+        work = partial(cancel_randomly, options.url, options.count, options.seed)
+        tally = anyio.run(work, options.loop, options.lose_sessions, backend=options.loop)
     except HistoryViolation as violation:
         print(f"violation: {violation}", file=sys.stderr)
         return 1

@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import signal
 import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -17,7 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.peers.etcd_server import build_member
+from quorate.bench.harness.etcd import build_member
+from quorate.bench.harness.launcher import a_directory
 from quorate.bench.verify.etcd_api.client import Connection
 from quorate.bench.verify.etcd_api.comparing import compare, conversation, narrowed
 from quorate.bench.verify.etcd_api.known import row_of, row_of_request
@@ -40,7 +40,7 @@ _SHOWN: Final = 1500
 
 
 def _arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="quorate.bench.etcd_api", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.etcd_api", description=__doc__)
     parser.add_argument("--seeds", type=int, default=3, help="how many runs, each with new servers")
     parser.add_argument("--first", type=int, default=1, help="the seed of the first run")
     parser.add_argument("--requests", type=int, default=400, help="how many random requests in each run")
@@ -78,8 +78,8 @@ def main() -> int:
 
 @contextmanager
 def _started(kind: type[Etcd | Quorate], members: int, program: Path | None) -> Iterator[System]:
-    with tempfile.TemporaryDirectory(prefix="quorate-etcd-") as directory:
-        system = kind(Path(directory, "members"), members, program)
+    with a_directory() as directory:
+        system = kind(directory / "members", members, program)
         try:
             yield system
         finally:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.peers.etcd_server import command, etcd_leads, etcd_serves
-from quorate.bench.load.peers.serving import Servers, ask, free_ports, make_directory, node_names
-from quorate.bench.load.runs.scratch import COMMAND, environment
+from quorate.bench.harness.etcd import command, etcd_leads, etcd_serves
+from quorate.bench.harness.launcher import COMMAND, environment, run
+from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.servers import Servers, ask, make_directory, node_names
 
 USER: Final = "root"
 
@@ -95,11 +95,11 @@ class Quorate(System):
         return COMMAND if self._program is None else [str(self._program)]
 
     def _command(self, number: int, data: Path) -> Sequence[str]:
-        founders = (f"{name}=127.0.0.1:{port}" for name, port in zip(self._names, self._peers, strict=True))
+        members = (f"{name}=127.0.0.1:{port}" for name, port in zip(self._names, self._peers, strict=True))
         return [
             *self._quorate(), "serve", "--name", self._names[number], "--data", str(data), "--groups", "1",
             "--listen", f"127.0.0.1:{self._own[number]}", "--etcd", self.addresses[number],
-            "--cluster", ",".join(founders), "--log-level", "warning",
+            "--cluster", ",".join(members), "--log-level", "warning",
         ]
 
     def require_logins(self) -> str:
@@ -111,9 +111,4 @@ class Quorate(System):
 
     def _run(self, *words: str, **variables: str) -> None:
         settings = {**self._environment(), "QUORATE_URL": f"quorate://127.0.0.1:{self._own[0]}", **variables}
-        done = subprocess.run(
-            [*self._quorate(), *words], env=settings, stdin=subprocess.DEVNULL, capture_output=True,
-            text=True, check=False,
-        )
-        if done.returncode:
-            raise RuntimeError(f"`quorate {' '.join(words)}` failed: {done.stderr.strip()}")
+        run([*self._quorate(), *words], f"`quorate {' '.join(words)}`", env=settings)

@@ -8,16 +8,14 @@ It changes the cluster's groups, and leaves its names behind: use a cluster for 
 
 from __future__ import annotations
 
-import argparse
 import random
-import subprocess
-import sys
 import time
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.bench.harness.programs.arguments import count, number, option
-from quorate.bench.harness.programs.ending import failing_in_one_line
+from quorate.bench.harness.arguments import count, number, option
+from quorate.bench.harness.launcher import COMMAND, run
+from quorate.bench.harness.program import Program
 from quorate.bench.verify.holding.holders import Holders
 from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.router.blocking.client import connect as connect_blocking
@@ -26,41 +24,33 @@ PAUSES_SECONDS: Final = (0, 1, 5, 12, 35)
 """After a change: slots return at once, and before or after idle rows and leases have expired."""
 
 
-def _command(url: str, *words: str) -> None:
-    done = subprocess.run(
-        [sys.executable, "-P", "-m", "quorate", "--url", url, *words], capture_output=True, text=True,
-        check=False,
-    )
-    if done.returncode:
-        raise RuntimeError(f"quorate {' '.join(words)}: {done.stderr[-300:]}")
-
-
 def change_groups(url: str, turn: int, dice: random.Random) -> None:
     """Adds a group in even turns. In odd ones it removes the newest group, or any."""
     if turn % 2 == 0:
-        _command(url, "group", "add")
+        run([*COMMAND, "--url", url, "group", "add"], "quorate group add")
         return
     with connect_blocking(url) as client:
         groups = sorted(set(client.shard_map().owners))
-    _command(url, "group", "remove", str(dice.choice((groups[-1], dice.choice(groups)))))
+    group = str(dice.choice((groups[-1], dice.choice(groups))))
+    run([*COMMAND, "--url", url, "group", "remove", group], f"quorate group remove {group}")
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """The command line."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.bench.holding", description=__doc__)
-    option(parser, "--url", "the cluster", required=True)
-    option(parser, "--minutes", "how long groups come and go", type=number, default=20)
-    option(parser, "--clients", "on trio, on asyncio and in threads, in turn", type=count, default=20)
-    option(parser, "--things", "that they hold together", type=count, default=1000)
-    option(parser, "--names", "counters that they use together", type=count, default=10_000)
-    option(parser, "--session-timeout", "in seconds", type=number, default=10)
-    option(parser, "--seed", "of the changes and pauses", type=int, default=0)
-    options = parser.parse_args(arguments)
+    program = Program("holding", __doc__)
+    option(program, "--url", "the cluster", required=True)
+    option(program, "--minutes", "how long groups come and go", type=number, default=20)
+    option(program, "--clients", "on trio, on asyncio and in threads, in turn", type=count, default=20)
+    option(program, "--things", "that they hold together", type=count, default=1000)
+    option(program, "--names", "counters that they use together", type=count, default=10_000)
+    option(program, "--session-timeout", "in seconds", type=number, default=10)
+    option(program, "--seed", "of the changes and pauses", type=int, default=0)
+    options = program.parse_args(arguments)
     if options.things < options.clients:
-        parser.error(f"--things {options.things}: give at least one to each of {options.clients} clients")
+        program.error(f"--things {options.things}: give at least one to each of {options.clients} clients")
     holders = Holders(options.url, options.clients, options.things, options.names, options.session_timeout)
     dice, turn = random.Random(options.seed), 0
-    with failing_in_one_line("holding", HistoryViolation), holders.running():
+    with program.failing_in_one_line(HistoryViolation), holders.running():
         end = time.monotonic() + options.minutes * 60
         while time.monotonic() < end or turn % 2:
             change_groups(options.url, turn, dice)

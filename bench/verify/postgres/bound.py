@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from itertools import cycle
@@ -13,10 +13,12 @@ from typing import Final, NamedTuple
 
 import trio
 
+from quorate.bench.harness.arguments import show
+from quorate.bench.harness.ports import reserved_ports
 from quorate.bench.verify.postgres.dumps import a_slow_dump, check_restore
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import Postgres
-from quorate.bench.verify.postgres.site import QUICK, some_ports
+from quorate.bench.verify.postgres.site import QUICK
 from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.router.client.client import connect
 from quorate.shards.storage.database.growth import Growth, journal_bound
@@ -99,7 +101,7 @@ class _Gauge:
     async def _run(self) -> None:
         from quorate.shards.storage.database.connection import Connection  # It needs the extra ``postgres``.
 
-        former, seq, store_bytes, growth = 1, 0, 0, Growth()
+        last_base, seq, store_bytes, growth = 1, 0, 0, Growth()
         with closing(Connection(self._server.url, TURN_S)) as database:
             async with connect(self._url) as client:
                 while not self._is_over.is_set():
@@ -109,12 +111,12 @@ class _Gauge:
                     growth.note(round(1000 * time.monotonic()), self.entered_bytes, size)
                     if (began := self._dump_began) is not None:
                         self._dumped_bytes = max(self._dumped_bytes, self.entered_bytes - began)
-                    if base != former:
+                    if base != last_base:
                         with trio.fail_after(TURN_S):
                             store_bytes = (await client.status())["database"]["copy_bytes"]
                     self._samples.append(Sample(size, store_bytes, growth.recent_bytes, self._dumped_bytes))
-                    self.turns += base != former
-                    former = base
+                    self.turns += base != last_base
+                    last_base = base
                     await trio.sleep(SAMPLE_S)
 
     def wait_for_turns(self, count: int) -> None:
@@ -143,7 +145,7 @@ class Peak(NamedTuple):
 
     @property
     def bound(self) -> int:
-        """What ``docs/postgres.md`` states."""
+        """The bound that ``docs/postgres.md`` states."""
         _, store_bytes, recent_bytes, dumped_bytes = self.sample
         return journal_bound(store_bytes, recent_bytes) + dumped_bytes * 11 // 10
 
@@ -162,27 +164,27 @@ class Peak(NamedTuple):
 
 
 def measure(
-    phases: Sequence[str], seconds: float, store_bytes: int, value_bytes: int, bytes_a_second: float,
-    folder: Path, say: Callable[[str], None],
+    phases: Sequence[str], seconds: float, folder: Path, *, store_bytes: int, value_bytes: int,
+    bytes_a_second: float,
 ) -> list[Peak]:
     """Begins phases in turn for ``seconds``, and each at least once. The journal has no dump between them.
     Raises RuntimeError if a write is lost, or a dump fails or cannot be restored."""
     peaks: list[Peak] = []
     with ExitStack() as stack:
-        port = stack.enter_context(some_ports())
+        port = stack.enter_context(reserved_ports())
         server = stack.enter_context(closing(Postgres(port + 3)))
         spare = stack.enter_context(closing(Postgres(port + 4, QUICK)))
         processes = Processes(server.url, folder, port, "--groups", str(GROUPS), count=2)
         stack.callback(processes.stop)
         for number in range(2):
-            processes.start(number, "--data", str(folder / f"cache-{number}"))
+            processes.start(number, *processes.cache(number))
         (folder / "restored").mkdir()
         writes = Writes(processes.url, store_bytes // value_bytes, value_bytes, bytes_a_second)
         with writes.running(), _Gauge(server, processes.url, writes).running() as gauge:
 
             def end_phase(name: str) -> None:
                 peaks.append(Peak(name, gauge.take()))
-                say(str(peaks[-1]))
+                show(str(peaks[-1]))
 
             began, restored = time.monotonic(), 0
             gauge.wait_for_turns(QUIET_TURNS)
@@ -201,7 +203,7 @@ def measure(
                 end_phase("no dump")
         took_s = time.monotonic() - began
         check_cluster(processes.url, writes.acknowledged)
-    say(
+    show(
         f"{writes.count} writes in {took_s / 60:.1f} min ({writes.count * value_bytes / MIB / took_s:.1f} "
         f"MiB/s), {gauge.turns} turns, {restored} dumps restored and recovered"
     )

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.runs.scratch import COMMAND, environment
+from quorate.bench.harness.launcher import COMMAND, run, wait_until
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import OWNER, Postgres, url_of
-from quorate.bench.verify.postgres.site import wait_until
 from quorate.bench.verify.postgres.writing import check_cluster
 
 _LOCKS: Final = """
@@ -50,12 +48,7 @@ def check_restore(
     server.sql(f"DROP DATABASE {OWNER} (FORCE); CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
     server.run("pg_restore", "--exit-on-error", "-d", server.url, str(dump))
     shutil.rmtree(dump)
-    recovered = subprocess.run(
-        [*COMMAND, "recover", "--database", server.url, "--yes"], capture_output=True, text=True, check=False,
-        env=environment(),
-    )
-    if recovered.returncode:
-        raise RuntimeError(f"{dump.name} cannot be recovered: {recovered.stderr.strip()}")
+    run([*COMMAND, "recover", "--database", server.url, "--yes"], f"the recovery of {dump.name}")
     processes = Processes(server.url, folder, port, count=1)
     try:
         processes.start(0)

@@ -4,33 +4,35 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Callable
 from contextlib import ExitStack, closing
 from itertools import product
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.arguments import show
+from quorate.bench.harness.launcher import WAIT_SECONDS
+from quorate.bench.harness.ports import reserved_ports
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import Postgres, url_of
-from quorate.bench.verify.postgres.site import QUICK, WAIT_S, replica_of, some_ports
+from quorate.bench.verify.postgres.site import QUICK, replica_of
 from quorate.router.blocking.client import connect
 
 OUTAGES_S: Final = (0.0, 4.0)
 """The longer one makes the node stop, so its clients must connect again."""
 
 
-def measure(trials: int, folder: Path, say: Callable[[str], None]) -> None:
+def measure(trials: int, folder: Path) -> None:
     """The primary's host falls silent. Raises RuntimeError."""
     for outage_s, dies in product(OUTAGES_S, (False, True)):
         waits = sorted(_trial(outage_s, dies, folder) for _ in range(trials))
         who = "the active process dies, too" if dies else "the active process lives"
-        say(f"outage of {outage_s:g} s, {who}: {waits[0]:.1f} to {waits[-1]:.1f} s more")
+        show(f"outage of {outage_s:g} s, {who}: {waits[0]:.1f} to {waits[-1]:.1f} s more")
 
 
 def _trial(outage_s: float, dies: bool, folder: Path) -> float:
     with ExitStack() as stack:
-        port = stack.enter_context(some_ports())
+        port = stack.enter_context(reserved_ports())
         primary = stack.enter_context(closing(Postgres(port + 2, QUICK)))
         link, front = (stack.enter_context(closing(Relay(primary.port))) for _ in range(2))
         replica = stack.enter_context(closing(replica_of(primary, port + 3, link, is_synchronous=True)))
@@ -39,7 +41,7 @@ def _trial(outage_s: float, dies: bool, folder: Path) -> float:
         stack.callback(processes.stop)
         for number in range(2):
             processes.start(number)
-        with connect(processes.url, session_timeout=WAIT_S) as client:
+        with connect(processes.url, session_timeout=WAIT_SECONDS) as client:
             counter = client.counter("visits")
             counter.add(1)
             if dies:
@@ -49,5 +51,5 @@ def _trial(outage_s: float, dies: bool, folder: Path) -> float:
             time.sleep(outage_s)  # The database's own outage.
             replica.promote()
             began = time.monotonic()
-            counter.add(1, timeout=WAIT_S)
+            counter.add(1, timeout=WAIT_SECONDS)
             return time.monotonic() - began

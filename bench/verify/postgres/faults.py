@@ -9,7 +9,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, NamedTuple
 
-from quorate.bench.verify.postgres.site import Site, wait_until
+from quorate.bench.harness.launcher import wait_until
+from quorate.bench.verify.postgres.site import Site
 from quorate.router.blocking.client import connect
 
 TAKEOVER: Final = r"this process is active"
@@ -30,7 +31,7 @@ def _until_takeover_or_not(site: Site, random: Random, active: int) -> None:
 def _end(site: Site, random: Random, active: int, how: signal.Signals) -> None:
     code = site.processes.end(active, how)
     if how == signal.SIGTERM and code:
-        raise RuntimeError(f"p{active} ended with code {code} after TERM")
+        raise RuntimeError(f"p{active} exited with code {code} after TERM")
     time.sleep(random.uniform(0.0, 3.0))
     site.start(active)
 

@@ -8,8 +8,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from typing import Final
 
+from quorate.bench.harness.launcher import WAIT_SECONDS, wait_until
 from quorate.bench.verify.postgres.server import OWNER, Postgres, unprivileged, without_variables
-from quorate.bench.verify.postgres.site import QUICK, WAIT_S, wait_until
+from quorate.bench.verify.postgres.site import QUICK
 
 _PAUSE_S: Final = 0.05
 _ARCHIVED: Final = 20_000
@@ -77,7 +78,7 @@ class Neighbours:
         from quorate.shards.storage.database.connection import Connection  # It needs the extra ``postgres``.
 
         count = 0
-        with closing(Connection(url, WAIT_S)) as connection:
+        with closing(Connection(url, WAIT_SECONDS)) as connection:
             while not (count and self._is_over.wait(_PAUSE_S)):
                 count += 1
                 connection.run(f"INSERT INTO orders VALUES ({count})".encode())

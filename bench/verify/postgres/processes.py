@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.launcher import CODE
 from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
-from quorate.bench.load.runs.scratch import CODE
 
 _PAUSE_S: Final = 0.02
 
@@ -47,6 +47,10 @@ class Processes:
         process = self.launch(number, *options, database=database)
         process.wait_until_ready()
         return process
+
+    def cache(self, number: int) -> tuple[str, str]:
+        """The option with which a process keeps its cache between starts."""
+        return "--data", str(self.folder / f"cache-{number}")
 
     def active(self, *, besides: int | None = None) -> int:
         """Waits until a process other than ``besides`` has last said that it serves, and returns it. Raises

@@ -7,7 +7,8 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-HOST: Final = "127.0.0.1"
+from quorate.bench.harness.ports import HOST
+
 _CHUNK_BYTES: Final = 256 << 10
 
 

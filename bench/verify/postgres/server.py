@@ -6,13 +6,13 @@ import os
 import pwd
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
+
+from quorate.bench.harness.launcher import Child, run
 
 VARIABLE: Final = "QUORATE_POSTGRES_BIN"
 """Names the folder with the programs of the PostgreSQL to use."""
@@ -20,8 +20,6 @@ MISSING: Final = f"no PostgreSQL server is installed: apt-get install postgresql
 OWNER: Final = "app"
 """An ordinary role, which owns the database of the same name."""
 PASSWORD: Final = "pa55-of-the-app"
-START_S: Final = 60.0
-_PAUSE_S: Final = 0.02
 
 
 def programs() -> Path | None:
@@ -41,46 +39,44 @@ def unprivileged() -> dict[str, Any]:
     return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
 
 
-def unused_port() -> int:
-    """A port on loopback that nothing listens at now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+class Daemon(Child):
+    """A server that runs unprivileged. A shell stops it and deletes its folder if this process exits first,
+    even by SIGKILL: the shell then sees the end of its input."""
 
+    def __init__(self, command: Sequence[str], log: Path) -> None:
+        super().__init__(command, log, cwd=log.parent, env=without_variables(), **unprivileged())
+        script = 'read _; kill -QUIT "$1"; sleep 1; rm -rf "$2"'
+        self._watcher: Final = subprocess.Popen(
+            ["sh", "-c", script, "sh", str(self.process.pid), str(log.parent)], stdin=subprocess.PIPE,
+            stderr=subprocess.DEVNULL, start_new_session=True,
+        )
 
-def end_with_this_process(server: subprocess.Popen[bytes], folder: Path) -> subprocess.Popen[bytes]:
-    """Starts a process that ends a server and deletes its folder if this one ends, even by KILL."""
-    script = 'read _; kill -QUIT "$1"; sleep 1; rm -rf "$2"'
-    command = ["sh", "-c", script, "sh", str(server.pid), str(folder)]
-    return subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True)
-
-
-def stop(server: subprocess.Popen[bytes], watcher: subprocess.Popen[bytes], number: int) -> None:
-    """Ends a server by a signal, and the process that :func:`end_with_this_process` has started for it."""
-    watcher.kill()
-    watcher.communicate()
-    server.send_signal(number)
-    server.wait()
+    def end(self, number: signal.Signals = signal.SIGTERM) -> int:
+        """Kills the shell before it closes the shell's input, so that the folder stays."""
+        self._watcher.kill()
+        self._watcher.communicate()
+        return super().end(number)
 
 
 class Postgres:
     """One server. :meth:`close` stops it and deletes its files."""
 
     def __init__(
-        self, port: int, settings: Mapping[str, str] | None = None, *, primary: Postgres | None = None
+        self, port: int, settings: Mapping[str, str] | None = None, *, primary: Postgres | None = None,
+        parent: Path | None = None,
     ) -> None:
         """Creates and starts a server with the role and the database ``OWNER``, or a replica of ``primary``.
-        Raises RuntimeError."""
+        Its folder is in ``parent``, or among the temporary files. Raises RuntimeError."""
         found = programs()
         if found is None:
             raise RuntimeError(MISSING)
         self.bin: Final = found
         self.port = port
         self.settings: Final = dict(settings or {})
-        self.folder: Final = Path(tempfile.mkdtemp(prefix="quorate-postgres-"))
+        self.folder: Final = Path(tempfile.mkdtemp(prefix="quorate-postgres-", dir=parent))
         self.data: Final = self.folder / "data"
-        self.process: subprocess.Popen[bytes] | None = None
-        self._watcher: subprocess.Popen[bytes] | None = None
+        self.log: Final = self.folder / "log"
+        self.daemon: Daemon | None = None
         if user := unprivileged():
             os.chown(self.folder, user["user"], user["group"])
         try:
@@ -115,15 +111,10 @@ class Postgres:
         """Options for PostgreSQL's programs."""
         return "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres"
 
-    def run(self, program: str, *arguments: str, stdin: str | None = None) -> str:
+    def run(self, program: str, *arguments: str, stdin: str = "") -> str:
         """Runs one of PostgreSQL's programs, and returns its output. Raises RuntimeError."""
-        done = subprocess.run(
-            [str(self.bin / program), *arguments], input=stdin, capture_output=True, text=True, check=False,
-            cwd=self.folder, env=without_variables(), **unprivileged(),
-        )
-        if done.returncode:
-            raise RuntimeError(f"{program} failed: {done.stderr.strip()}")
-        return str(done.stdout)
+        command = [str(self.bin / program), *arguments]
+        return run(command, program, input=stdin, cwd=self.folder, env=without_variables(), **unprivileged())
 
     def sql(self, statements: str, *, database: str = OWNER) -> str:
         """Runs statements as the superuser, and returns their rows. Raises RuntimeError."""
@@ -137,23 +128,15 @@ class Postgres:
             **self.settings,
         }
         options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-        with (self.folder / "log").open("ab") as log:
-            self.process = subprocess.Popen(
-                [str(self.bin / "postgres"), "-D", str(self.data), *options], stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, cwd=self.folder, env=without_variables(), **unprivileged(),
-            )
-        self._watcher = end_with_this_process(self.process, self.folder)
-        deadline = time.monotonic() + START_S
-        while not self._is_ready(self.process.pid):
-            if self.process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"PostgreSQL does not start: {self.said()[-1000:]}")
-            time.sleep(_PAUSE_S)
+        daemon = self.daemon = Daemon([str(self.bin / "postgres"), "-D", str(self.data), *options], self.log)
+        daemon.wait_until(lambda: self._is_ready(daemon.process.pid), "PostgreSQL")
 
     def _is_ready(self, pid: int) -> bool:
         try:
             lines = (self.data / "postmaster.pid").read_text().split()
         except FileNotFoundError:
             return False
+        # After a crash, the file of the previous start still says `ready`.
         return lines[:1] == [str(pid)] and lines[-1] in ("ready", "standby") and self._answers()
 
     def _answers(self) -> bool:
@@ -162,14 +145,14 @@ class Postgres:
 
     def said(self) -> str:
         """The server's log."""
-        return (self.folder / "log").read_text(errors="replace")
+        return self.log.read_text(errors="replace")
 
     def stop(self, number: signal.Signals = signal.SIGINT) -> None:
         """Stops the server. With SIGQUIT it crashes: it writes nothing more, and recovers at the next start.
         """
-        if self.process is not None and self._watcher is not None:
-            stop(self.process, self._watcher, number)
-            self.process = self._watcher = None
+        if self.daemon is not None:
+            self.daemon.end(number)
+            self.daemon = None
 
     def promote(self) -> None:
         """Makes a replica a primary, on a new timeline."""

@@ -5,43 +5,22 @@ from __future__ import annotations
 import re
 import shutil
 import signal
-import socket
-import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Mapping
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.harness.launcher import wait_until
+from quorate.bench.harness.ports import HOST, reserved_ports
 from quorate.bench.verify.postgres.pooler import Pooler
 from quorate.bench.verify.postgres.processes import Processes
-from quorate.bench.verify.postgres.relay import HOST, Relay
+from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import Postgres, url_of
 
 COUNT: Final = 3
 """Processes of a site."""
-WAIT_S: Final = 60.0
-"""A wait for what must happen fails after this time."""
 QUICK: Final = {"fsync": "off", "shared_buffers": "32MB"}
 """Settings of a server. Its crash leaves the system's cache whole, so it need not wait for the disk."""
-_PAUSE_S: Final = 0.05
-
-
-def wait_until(holds: Callable[[], object], what: str) -> None:
-    """Waits until a condition holds. Raises RuntimeError, which names ``what``."""
-    deadline = time.monotonic() + WAIT_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"waited {WAIT_S:g} s in vain until {what}")
-        time.sleep(_PAUSE_S)
-
-
-@contextmanager
-def some_ports() -> Iterator[int]:
-    """The first of nine ports in a row. They stay reserved while their servers are down or stand by."""
-    port = free_port(range(10))
-    with socket.create_server((HOST, port)):
-        yield port + 1
 
 
 def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
@@ -64,14 +43,14 @@ def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: boo
 
 
 class Site:
-    """What faults act on. A process finds the present primary at its relay, as at a floating address."""
+    """The target of faults. A process finds the present primary at its relay, as at a floating address."""
 
     def __init__(self, stack: ExitStack, folder: Path, *options: str, is_pooled: bool = False) -> None:
         """Starts everything, and ``stack`` ends it. ``folder`` gets the logs and caches. ``options`` are for
         all processes. Raises RuntimeError."""
         self._stack: Final = stack
         self._folder: Final = folder
-        port = stack.enter_context(some_ports())
+        port = stack.enter_context(reserved_ports())
         settings: Mapping[str, str] = {**QUICK, "wal_keep_size": "512MB", "wal_level": "logical"}
         self.server = stack.enter_context(closing(Postgres(port + COUNT, settings)))
         stack.callback(self._keep_log)
@@ -89,9 +68,10 @@ class Site:
         stack.callback(self.processes.stop)
 
     def start(self, number: int) -> None:
-        """Starts a process with the cache of its former start, and does not wait for it."""
-        cache = self._folder / f"cache-{number}"
-        self.processes.launch(number, "--data", str(cache), database=url_of(self.relays[number].port))
+        """Starts a process with the cache of its previous start, and does not wait for it."""
+        self.processes.launch(
+            number, *self.processes.cache(number), database=url_of(self.relays[number].port)
+        )
 
     def settle(self) -> int:
         """Waits until one process serves and all others stand by, and returns it. Raises RuntimeError."""
@@ -101,7 +81,7 @@ class Site:
             roles.clear()
             for number, one in sorted(self.processes.running.items()):
                 if (code := one.process.poll()) is not None:
-                    raise RuntimeError(f"p{number} ended by itself with code {code}: {one.last_words()}")
+                    raise RuntimeError(f"p{number} exited unexpectedly with code {code}: {one.last_words()}")
                 roles.append(one.last_line().partition(":")[0])
             return sorted(roles) == ["ready", *["standby"] * (COUNT - 1)]
 
@@ -133,6 +113,5 @@ class Site:
         self.replication.heal()
 
     def _keep_log(self) -> None:
-        log = self.server.folder / "log"
-        if log.exists():
-            shutil.copy(log, self._folder / f"{self.server.folder.name}.log")
+        if self.server.log.exists():
+            shutil.copy(self.server.log, self._folder / f"{self.server.folder.name}.log")

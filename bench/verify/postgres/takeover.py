@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path
 from random import Random
@@ -13,9 +12,11 @@ from typing import Final
 
 import trio
 
+from quorate.bench.harness.arguments import show
+from quorate.bench.harness.launcher import WAIT_SECONDS
+from quorate.bench.harness.ports import reserved_ports
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import Postgres
-from quorate.bench.verify.postgres.site import WAIT_S, some_ports
 from quorate.router.client.client import connect
 
 TARGETS_S: Final = {signal.SIGKILL: 3.0, signal.SIGTERM: 1.0}
@@ -25,31 +26,27 @@ PAUSE_S: Final = 0.005
 """Between the holder's calls."""
 
 
-def measure(trials: int, callers: int, folder: Path, say: Callable[[str], None]) -> None:
+def measure(trials: int, callers: int, folder: Path) -> None:
     """Reports the waits, without load and beside ``callers`` that write without a pause. Raises RuntimeError
     if the holder loses its lock or an addition."""
-    from quorate.bench.harness.nodes.beside import Beside  # It needs the extra ``bench``.
+    from quorate.bench.harness.background import BackgroundWriters  # It needs the extra ``bench``.
 
     with ExitStack() as stack:
-        port = stack.enter_context(some_ports())
+        port = stack.enter_context(reserved_ports())
         server = stack.enter_context(closing(Postgres(port + 2)))
         processes = Processes(server.url, folder, port, count=2)
         stack.callback(processes.stop)
         for number in range(2):
-            _start(processes, number)
+            processes.start(number, *processes.cache(number))
         for load in ("idle", f"{callers} callers"):
             if load != "idle":
-                stack.enter_context(Beside(processes.url, callers, 0.0))
+                stack.enter_context(BackgroundWriters(processes.url, callers, 0.0))
             for how, target_s in TARGETS_S.items():
                 waits = trio.run(_waits, processes, how, trials)
-                say(
+                show(
                     f"{how.name.removeprefix('SIG')}, {load}: median {median(waits):.2f} s, longest "
                     f"{max(waits):.2f} s of {trials} (target {target_s:g} s); the lock was kept"
                 )
-
-
-def _start(processes: Processes, number: int) -> None:
-    processes.start(number, "--data", str(processes.folder / f"cache-{number}"))
 
 
 async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list[float]:
@@ -69,7 +66,7 @@ async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list
                     has_ended, began = process.poll() is not None, time.monotonic()
                     count += 1
                     found = None
-                    with trio.move_on_after(WAIT_S):
+                    with trio.move_on_after(WAIT_SECONDS):
                         found = await counter.add(1)
                     if found != count:
                         raise RuntimeError(f"addition {count} returned {found} after {how.name}")
@@ -80,5 +77,5 @@ async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list
                 if holder is None or holder.token != grant.token:
                     raise RuntimeError(f"the lock was lost after {how.name}")
                 processes.end(active)
-                await trio.to_thread.run_sync(_start, processes, active)
+                await trio.to_thread.run_sync(processes.start, active, *processes.cache(active))
     return waits

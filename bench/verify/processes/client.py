@@ -20,6 +20,7 @@ from typing import Any, Final
 
 import trio
 
+from quorate.bench.harness.launcher_async import lines
 from quorate.bench.verify.processes.recorder import Counts, LiveRecorder
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.catalog import WORKLOADS
@@ -237,15 +238,6 @@ class Control:
                 await trio.sleep(STORM_SECONDS)
 
 
-async def _lines() -> AsyncIterator[dict[str, Any]]:
-    stdin = trio.lowlevel.FdStream(os.dup(0))
-    rest = b""
-    async for data in stdin:
-        *lines, rest = (rest + data).split(b"\n")
-        for line in lines:
-            yield json.loads(line)
-
-
 def say(message: Mapping[str, Any]) -> None:
     """Prints a message as a line of JSON."""
     print(json.dumps(message), flush=True)
@@ -266,19 +258,18 @@ async def _clients(url: str) -> AsyncIterator[list[Client]]:
         ]
 
 
-async def serve(
-    url: str, directory: Path, names: list[str], seed: int, pause: float, has_limits: bool
-) -> None:
+async def serve(given: argparse.Namespace) -> None:
     """Handles requests until the input ends."""
-    async with _clients(url) as clients, connect(url) as own:
-        load = Load(clients, directory, names, seed, pause=pause, has_limits=has_limits)
-        control = Control(own, load, Random(seed))
+    async with _clients(given.url) as clients, connect(given.url) as own:
+        names, has_limits = given.workloads.split(","), not given.no_limits
+        load = Load(clients, given.directory, names, given.seed, pause=given.pause, has_limits=has_limits)
+        control = Control(own, load, Random(given.seed))
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(load.run)
                 nursery.start_soon(_count, load)
-                async for request in _lines():
-                    nursery.start_soon(_answer, nursery, load, control, request)
+                async for line in lines(trio.lowlevel.FdStream(os.dup(0))):
+                    nursery.start_soon(_answer, nursery, load, control, json.loads(line))
                 nursery.cancel_scope.cancel()
         finally:
             load.close()
@@ -307,21 +298,14 @@ async def _answer(nursery: trio.Nursery, load: Load, control: Control, request: 
 
 def main() -> None:
     """The command line, used by the harness alone."""
-    parser = argparse.ArgumentParser(
-        prog="python -m quorate.bench.verify.processes.client", description=__doc__
-    )
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.processes.client", description=__doc__)
     parser.add_argument("--url", required=True)
     parser.add_argument("--directory", type=Path, required=True)
     parser.add_argument("--workloads", required=True)
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--pause", type=float, required=True)
     parser.add_argument("--no-limits", action="store_true")
-    arguments = parser.parse_args()
-    names = arguments.workloads.split(",")
-    trio.run(
-        serve, arguments.url, arguments.directory, names, arguments.seed, arguments.pause,
-        not arguments.no_limits,
-    )
+    trio.run(serve, parser.parse_args())
 
 
 if __name__ == "__main__":

@@ -5,15 +5,17 @@ from __future__ import annotations
 
 import argparse
 import json
-import tempfile
 import time
+from contextlib import AsyncExitStack
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from quorate.bench.verify.processes.faults_machine import QUEUE, start_holder
+from quorate.bench.harness.launcher import a_directory
+from quorate.bench.harness.program import Program
+from quorate.bench.verify.processes.faults_host import QUEUE, delayer
 from quorate.bench.verify.processes.gap import NAMES, acknowledgements, at, probe_lines, probing
 from quorate.bench.verify.processes.network import Network, a_network
 from quorate.bench.verify.processes.nodes import Cluster, a_cluster
@@ -25,9 +27,9 @@ START_SECONDS: Final = 600.0
 """For the load to find a name in each group."""
 
 
-def parser() -> argparse.ArgumentParser:
+def parser() -> Program:
     """The parser of this command."""
-    made = argparse.ArgumentParser(prog="python -m quorate.bench.processes distance", description=__doc__)
+    made = Program("processes distance", __doc__)
     made.add_argument("--round-trip", type=float, default=400, metavar="MS", help="between two nodes (400)")
     made.add_argument("--loss", type=float, default=1, metavar="PERCENT", help="in each direction (1)")
     made.add_argument("--election", default="2s", help="for `quorate cluster timing` (2s)")
@@ -38,15 +40,19 @@ def parser() -> argparse.ArgumentParser:
 
 def run(arguments: argparse.Namespace) -> int:
     """Measures and prints the results. Returns 1 if there was an election."""
-    with tempfile.TemporaryDirectory(prefix="quorate-distance-") as directory, a_network(NAMES) as network:
-        return trio.run(_measure, network, Path(directory), arguments)
+    with a_directory() as directory, a_network(NAMES) as network:
+        return trio.run(_measure, network, directory, arguments)
 
 
 async def _measure(network: Network, directory: Path, arguments: argparse.Namespace) -> int:
-    holders: list[trio.Process] = []
-    try:
+    delay_s = arguments.round_trip / 2000
+    async with AsyncExitStack() as delayers:
         for name in NAMES:
-            await _move_away(network, name, arguments.round_trip / 2000, arguments.loss / 100, holders)
+            await delayers.enter_async_context(delayer(network, name, delay_s, delay_s))
+            for other in NAMES:  # Only between nodes: the clients are near all of them.
+                if other != name:
+                    network.lose(name, arguments.loss / 100, source=other)
+                    network.queue(name, QUEUE, source=other)
         async with a_cluster(network, NAMES, directory, groups=arguments.groups) as cluster:
             began = time.monotonic()
             await cluster.start_all(NAMES)
@@ -54,22 +60,6 @@ async def _measure(network: Network, directory: Path, arguments: argparse.Namesp
             timing = await cluster.command("cluster", "timing", "--election", arguments.election)
             print(timing.decode().strip(), flush=True)
             return await _load(cluster, directory / "probe.jsonl", arguments)
-    finally:
-        for holder in holders:
-            holder.kill()
-            with trio.CancelScope(shield=True):
-                await holder.wait()
-
-
-async def _move_away(
-    network: Network, name: str, delay_s: float, loss: float, holders: list[trio.Process]
-) -> None:
-    """Delays and loses what the other nodes send to one. Clients are near all nodes."""
-    await start_holder(network, name, delay_s, delay_s, holders)
-    for other in NAMES:
-        if other != name:
-            network.lose(name, loss, source=other)
-            network.queue(name, QUEUE, source=other)
 
 
 async def _load(cluster: Cluster, text: Path, arguments: argparse.Namespace) -> int:

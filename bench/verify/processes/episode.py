@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import time
-import traceback
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from typing import Any, Final
@@ -14,10 +12,10 @@ from typing import Any, Final
 import trio
 
 from quorate.bench.verify.processes.client import PAUSE
-from quorate.bench.verify.processes.clients import Clients, running
 from quorate.bench.verify.processes.faults import Fault, Surroundings
-from quorate.bench.verify.processes.network import Network
+from quorate.bench.verify.processes.network import CLIENTS, Network
 from quorate.bench.verify.processes.nodes import STORE_FAILED, Cluster, ClusterFailed, a_cluster
+from quorate.bench.verify.processes.runner import Clients, InjectedFault, Outcome, judged, under_load
 from quorate.bench.verify.processes.stores import Disk, disks
 
 GROUPS: Final = 4
@@ -50,47 +48,7 @@ class Plan:
     pause: float = PAUSE
     """Seconds between the calls of a caller, on average."""
     has_limits: bool = True
-    """Whether some calls have time limits."""
-
-
-@dataclass
-class InjectedFault:
-    """An injected fault. Times are of the computer's monotonic clock."""
-
-    name: str
-    begin: float
-    text: str = ""
-    end: float = 0.0
-
-
-@dataclass
-class Outcome:
-    """The outcome of an episode."""
-
-    number: int
-    seed: str
-    nodes: int
-    workloads: list[str]
-    begin: float = 0.0
-    end: float = 0.0
-    healed: float = 0.0
-    progress_seconds: float | None = None
-    faults: list[InjectedFault] = field(default_factory=list)
-    samples: list[dict[str, Any]] = field(default_factory=list)
-    problems: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    verdicts: dict[str, dict[str, Any]] = field(default_factory=dict)
-    kept: str | None = None
-    """The directory with all files of a failed episode."""
-
-    @property
-    def is_good(self) -> bool:
-        """Whether there was no problem."""
-        return not self.problems
-
-    def to_json(self) -> str:
-        """The outcome as JSON, for the report."""
-        return json.dumps(asdict(self))
+    """Whether some calls have timeouts."""
 
 
 class Episode:
@@ -113,7 +71,7 @@ class Episode:
         async with trio.open_nursery() as nursery:
             notes = self._outcome.notes
             surroundings = Surroundings(
-                self._cluster, self._clients, self._random, nursery, self._disks, notes
+                self._cluster, self._clients, self._random, nursery, disks=self._disks, notes=notes
             )
             await self._faults(surroundings)
             nursery.cancel_scope.cancel()
@@ -128,10 +86,6 @@ class Episode:
         if scope.cancelled_caught:
             raise ClusterFailed(f"no progress within {seconds:.0f} s after healing: {self._missing}")
         self._outcome.progress_seconds = time.monotonic() - self._outcome.healed
-        answer = await self._clients.ask("stop")
-        self._outcome.problems += answer["violations"]
-        if answer["hung"]:
-            raise ClusterFailed(f"calls that never end: {'; '.join(answer['hung'])}")
 
     async def _faults(self, surroundings: Surroundings) -> None:
         """Injects the faults one after the other, sometimes two at once."""
@@ -197,7 +151,7 @@ class Episode:
             await trio.sleep(0.2)
 
     def _wanting(self, answer: dict[str, Any]) -> list[str]:
-        """What is still missing, except what concerns nodes that are lost for good."""
+        """The reasons why the cluster is not healed yet. Nodes that are lost for good do not count."""
         lost = self._cluster.lost
         missing = [[group, node] for group, node in answer.get("missing", []) if node not in lost]
         away = [name for name in answer.get("away", []) if name not in lost]
@@ -208,39 +162,28 @@ class Episode:
         ]
 
 
-async def play(plan: Plan, network: Network, directory: Path) -> Outcome:
-    """Runs an episode and returns its outcome. Its histories are in ``directory``, not yet judged."""
-    outcome = Outcome(plan.number, plan.seed, plan.nodes, list(plan.workloads), begin=time.monotonic())
-    names = network.nodes[: plan.nodes]
-    try:
-        store = next((kind.STORE for kind in plan.faults if kind.STORE), None)
-        async with (
-            a_cluster(network, names, directory, groups=plan.groups) as cluster,
-            disks(store, cluster) as mounted,
-        ):
-            await cluster.start_all(names)
-            seed = Random(plan.seed).randrange(1 << 32)
-            async with running(
-                cluster, plan.workloads, seed, pause=plan.pause, has_limits=plan.has_limits
-            ) as clients:
-                try:
-                    with trio.fail_after(EPISODE_SECONDS):
-                        await Episode(plan, cluster, clients, outcome, mounted).run()
-                finally:
-                    outcome.samples = clients.samples
-                    outcome.problems += [f"{name} showed a traceback" for name in cluster.tracebacks()]
-    except* ClusterFailed as group:
-        outcome.problems += [str(error) for error in _leaves(group)]
-    except* Exception as group:
-        outcome.problems += ["".join(traceback.format_exception(error)) for error in _leaves(group)]
-    outcome.end = time.monotonic()
-    for lines in (outcome.problems, outcome.notes):
-        lines[:] = [line.replace(f"{directory}/", "").replace(str(directory), "…") for line in lines]
+def play(plan: Plan, network: Network, directory: Path) -> Outcome:
+    """Runs and judges an episode. Its logs and histories stay in ``directory``."""
+    outcome = Outcome(plan.number, plan.seed, plan.nodes, list(plan.workloads))
+    with judged(outcome, directory):
+        trio.run(_play, plan, network, directory, outcome)
     return outcome
 
 
-def _leaves(group: BaseExceptionGroup[Any]) -> list[BaseException]:
-    found: list[BaseException] = []
-    for error in group.exceptions:
-        found += _leaves(error) if isinstance(error, BaseExceptionGroup) else [error]
-    return found
+async def _play(plan: Plan, network: Network, directory: Path, outcome: Outcome) -> None:
+    names = network.nodes[: plan.nodes]
+    store = next((kind.STORE for kind in plan.faults if kind.STORE), None)
+    async with (
+        a_cluster(network, names, directory, groups=plan.groups) as cluster,
+        disks(store, cluster) as mounted,
+    ):
+        await cluster.start_all(names)
+        try:
+            async with under_load(
+                outcome, cluster.url, directory, seed=Random(plan.seed).randrange(1 << 32), pause=plan.pause,
+                has_limits=plan.has_limits, prefix=network.command(CLIENTS),
+            ) as clients:
+                with trio.fail_after(EPISODE_SECONDS):
+                    await Episode(plan, cluster, clients, outcome, mounted).run()
+        finally:
+            outcome.problems += [f"{name} showed a traceback" for name in cluster.tracebacks()]

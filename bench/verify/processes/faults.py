@@ -12,8 +12,8 @@ from typing import ClassVar, Final
 
 import trio
 
-from quorate.bench.verify.processes.clients import Clients
 from quorate.bench.verify.processes.nodes import Cluster
+from quorate.bench.verify.processes.runner import Clients
 from quorate.bench.verify.processes.stores import Disk
 
 ASK_SECONDS: Final = 2.0

@@ -1,19 +1,68 @@
-"""All faults: importing this registers them."""
+"""Deals faults to episodes: all in turn, in an order that the seed decides."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from itertools import count
+from random import Random
 from typing import Final
 
-from quorate.bench.verify.processes import faults_cluster, faults_machine, faults_network
-from quorate.bench.verify.processes.faults import REGISTRY
+from quorate.bench.verify.processes import faults_cluster, faults_host, faults_network
+from quorate.bench.verify.processes.episode import CALM, Plan
+from quorate.bench.verify.processes.faults import REGISTRY, Fault
 from quorate.bench.verify.processes.stores import SLOW, has_fuse
 
-__all__ = ["LOADED", "faults_cluster", "faults_machine", "faults_network"]
+__all__ = ["faults_cluster", "faults_host", "faults_network"]  # Importing them registers their faults.
 
 LOADED: Final = tuple(REGISTRY)
-"""Names of all faults."""
+"""The names of all faults."""
+SECONDS: Final = (60.0, 110.0)
+"""The shortest and longest load of an episode."""
 
 
 def possible() -> list[str]:
-    """Names of the faults that are possible on this computer."""
+    """The names of the faults that this host supports."""
     return [name for name, kind in REGISTRY.items() if kind.STORE != SLOW or has_fuse()]
+
+
+def plans(
+    seed: int, nodes: Sequence[int], faults: Sequence[type[Fault]], workloads: Sequence[str],
+    length: tuple[float, float] = SECONDS,
+) -> Iterator[Plan]:
+    """Plans episodes without end, with a load of ``length`` seconds each."""
+    deck: list[type[Fault]] = []
+    for number in count(1):
+        random = Random(f"{seed}/{number}")
+        seconds = random.uniform(*length)
+        dealt = _deal(deck, faults, random, seconds)
+        size = nodes[(number - 1) % len(nodes)]
+        yield Plan(number, f"{seed}/{number}", size, dealt, workloads, seconds=seconds)
+
+
+def _deal(
+    deck: list[type[Fault]], faults: Sequence[type[Fault]], random: Random, seconds: float
+) -> list[type[Fault]]:
+    """Takes faults for ``seconds`` off the deck, skipping those that cannot happen together."""
+    dealt: list[type[Fault]] = []
+    last: type[Fault] | None = None
+    store: str | None = None
+    passed: list[type[Fault]] = []
+    expected = 0.0
+    # The bound ends the search if only faults are left that cannot join this episode.
+    for _ in range(4 * len(faults) + 8):
+        if expected >= seconds:
+            break
+        if not deck:
+            deck += random.sample(faults, len(faults))
+        kind = deck.pop(0)
+        if (kind.STORE and store and store != kind.STORE) or (kind.IS_LAST and last):
+            passed.append(kind)
+            continue
+        store = store or kind.STORE
+        expected += sum(kind.SECONDS) / 2 + sum(CALM) / 2 + kind.OVERHEAD_SECONDS
+        if kind.IS_LAST:
+            last = kind
+        else:
+            dealt.append(kind)
+    deck[:0] = passed
+    return [*dealt, last] if last else dealt

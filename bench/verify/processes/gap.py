@@ -5,9 +5,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shutil
-import sys
-import tempfile
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
@@ -20,7 +17,10 @@ from typing import Any, Final
 
 import trio
 
-from quorate.bench.load.runs.scratch import environment
+from quorate.bench.harness.arguments import say
+from quorate.bench.harness.launcher import a_directory, bench_command
+from quorate.bench.harness.launcher_async import running
+from quorate.bench.harness.program import Program
 from quorate.bench.verify.processes.network import CLIENTS, Network, Rule, a_network
 from quorate.bench.verify.processes.nodes import CLIENT_PORT, Cluster, a_cluster
 
@@ -53,13 +53,13 @@ class Trial:
         return max(self.gaps.values())
 
 
-def parser() -> argparse.ArgumentParser:
+def parser() -> Program:
     """The parser of this command."""
-    made = argparse.ArgumentParser(prog="python -m quorate.bench.processes gap", description=__doc__)
+    made = Program("processes gap", __doc__)
     made.add_argument("--trials", type=int, default=20)
     made.add_argument("--seed", type=int, default=1)
     made.add_argument("--silent", action="store_true",
-                      help="as if the machine lost its power: its connections are not reset")
+                      help="as if the host lost its power: its connections are not reset")
     made.add_argument("--json", type=Path, default=None, metavar="FILE", help="for the trials, as JSON lines")
     return made
 
@@ -68,12 +68,8 @@ def run(arguments: argparse.Namespace) -> int:
     """Measures and prints the results. Returns the exit code."""
     if arguments.trials < 1:
         raise SystemExit("quorate.bench.processes gap: --trials is from 1")
-    directory = Path(tempfile.mkdtemp(prefix="quorate-gap-"))
-    try:
-        with a_network(NAMES) as network:
-            trials = trio.run(_measure, network, directory, arguments)
-    finally:
-        shutil.rmtree(directory)
+    with a_directory() as directory, a_network(NAMES) as network:
+        trials = trio.run(_measure, network, directory, arguments)
     if arguments.json is not None:
         arguments.json.write_text("".join(json.dumps(asdict(trial)) + "\n" for trial in trials))
     _print(trials)
@@ -113,7 +109,7 @@ async def _measure(network: Network, directory: Path, arguments: argparse.Namesp
             for number in range(arguments.trials):
                 await trio.sleep(WARM_SECONDS + random.random())
                 name = random.choice(NAMES)
-                print(f"trial {number + 1} of {arguments.trials}: {name}", file=sys.stderr, flush=True)
+                say(f"trial {number + 1} of {arguments.trials}: {name}")
                 trials.append(Trial(name, time.monotonic()))
                 rules = _isolated(network, name) if arguments.silent else []
                 await cluster.kill([name])
@@ -134,19 +130,12 @@ async def probing(cluster: Cluster, text: Path) -> AsyncIterator[None]:
     itself."""
     network = cluster.network
     urls = [cluster.url, *(f"quorate://{network.address(name)}:{CLIENT_PORT}" for name in NAMES)]
-    command = network.command(
-        CLIENTS, sys.executable, "-P", "-m", "quorate.bench.verify.processes.probe", *urls
-    )
     with text.open("wb") as output:
-        probe = await trio.lowlevel.open_process(command, stdout=output, env=environment())
-    try:
-        yield
-    finally:
-        probe.kill()
-        with trio.CancelScope(shield=True):
-            await probe.wait()
-    if probe.returncode != -9:
-        raise RuntimeError("the probe ended by itself")
+        command = network.command(CLIENTS, *bench_command("processes.probe", *urls))
+        async with running(command, stdout=output) as probe:
+            yield
+            if probe.poll() is not None:
+                raise RuntimeError("the probe exited unexpectedly")
 
 
 def _isolated(network: Network, name: str) -> list[Rule]:

@@ -4,23 +4,22 @@ recorded and judged, and the time that each of them took is reported."""
 from __future__ import annotations
 
 import argparse
-import shutil
 import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from quorate.bench.load.runs.quorate_subject import product
+from quorate.bench.harness.launcher import a_directory, product
+from quorate.bench.harness.program import Program
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.record import parse
-from quorate.bench.verify.processes.episode import Outcome, Plan, play
+from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import Fault
 from quorate.bench.verify.processes.gap import at
-from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.network import a_network
+from quorate.bench.verify.processes.runner import Outcome
 
 NODES: Final = ("n1", "n2", "n3")
 JOINING: Final = ("n4", "n5")
@@ -66,9 +65,9 @@ class Growing(Fault):
             notes.append(f"{name} left in {time.monotonic() - began:.1f} s")
 
 
-def parser() -> argparse.ArgumentParser:
+def parser() -> Program:
     """The parser of this command."""
-    made = argparse.ArgumentParser(prog="python -m quorate.bench.processes grow", description=__doc__)
+    made = Program("processes grow", __doc__)
     made.add_argument("--seed", type=int, default=1)
     return made
 
@@ -76,17 +75,11 @@ def parser() -> argparse.ArgumentParser:
 def run(arguments: argparse.Namespace) -> int:
     """Runs the episode and prints what it found. Returns the exit code: 1 if a call failed or a history is
     wrong."""
-    directory = Path(tempfile.mkdtemp(prefix="quorate-grow-"))
-    plan = Plan(
-        1, f"grow {arguments.seed}", len(NODES), [Growing], WORKLOADS, 60.0, groups=GROUPS, has_limits=False
-    )
-    try:
-        with a_network([*NODES, *JOINING]) as network:
-            outcome = trio.run(play, plan, network, directory)
-        judge(outcome, directory)
+    seed = f"grow {arguments.seed}"
+    plan = Plan(1, seed, len(NODES), [Growing], WORKLOADS, seconds=60.0, groups=GROUPS, has_limits=False)
+    with a_directory() as directory, a_network([*NODES, *JOINING]) as network:
+        outcome = play(plan, network, directory)
         calls = [call for name in WORKLOADS for call in _calls(directory / f"{name}.jsonl")]
-    finally:
-        shutil.rmtree(directory)
     return _print(outcome, calls)
 
 

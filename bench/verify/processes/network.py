@@ -14,6 +14,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.harness.launcher import run
+
 CLIENTS: Final = "clients"
 """The member with the clients."""
 _TOOLS: Final = ("ip", "nsenter", "iptables", "tc", "ss")
@@ -21,11 +23,11 @@ _PREFIX: Final = "quorate-"
 _NAMESPACES: Final = Path("/run/netns")
 
 
-class CannotRun(Exception):
+class CannotRun(RuntimeError):
     """This computer cannot run the faults; the message says why."""
 
 
-def check_machine() -> None:
+def check_host() -> None:
     """Raises :class:`CannotRun` unless this computer supports namespaces and packet filters."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root; run this as root")
@@ -42,7 +44,7 @@ def check_machine() -> None:
         if filtered is not None:
             raise CannotRun(f"iptables does not work in a network namespace here: {filtered}")
     finally:
-        run("ip", "netns", "del", name)
+        _ip("netns", "del", name)
 
 
 def _try(*arguments: str) -> str | None:
@@ -51,11 +53,8 @@ def _try(*arguments: str) -> str | None:
     return None if done.returncode == 0 else done.stderr.strip().splitlines()[-1]
 
 
-def run(*arguments: str) -> None:
-    """Runs a command. Raises RuntimeError with its errors if it fails."""
-    done = subprocess.run(arguments, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(arguments)}: {done.stderr.strip()}")
+def _ip(*arguments: str) -> None:
+    run(["ip", *arguments])
 
 
 class Rule:
@@ -94,22 +93,22 @@ class Network:
 
     def inside(self, member: str, *arguments: str) -> None:
         """Runs a command in a member's namespace."""
-        run(*self.command(member, *arguments))
+        run(self.command(member, *arguments))
 
     def make(self) -> None:
         """Makes the namespaces, the bridge between them, and their addresses."""
         hub = self._name + "hub"
-        run("ip", "netns", "add", hub)
-        run("ip", "-n", hub, "link", "add", "bridge", "type", "bridge")
-        run("ip", "-n", hub, "link", "set", "bridge", "up")
+        _ip("netns", "add", hub)
+        _ip("-n", hub, "link", "add", "bridge", "type", "bridge")
+        _ip("-n", hub, "link", "set", "bridge", "up")
         for member in self.members:
             own = self._name + member
-            run("ip", "netns", "add", own)
-            run("ip", "-n", own, "link", "add", "eth0", "type", "veth", "peer", "name", member, "netns", hub)
-            run("ip", "-n", hub, "link", "set", member, "master", "bridge", "up")
-            run("ip", "-n", own, "addr", "add", f"{self.address(member)}/24", "dev", "eth0")
-            run("ip", "-n", own, "link", "set", "lo", "up")
-            run("ip", "-n", own, "link", "set", "eth0", "up")
+            _ip("netns", "add", own)
+            _ip("-n", own, "link", "add", "eth0", "type", "veth", "peer", "name", member, "netns", hub)
+            _ip("-n", hub, "link", "set", member, "master", "bridge", "up")
+            _ip("-n", own, "addr", "add", f"{self.address(member)}/24", "dev", "eth0")
+            _ip("-n", own, "link", "set", "lo", "up")
+            _ip("-n", own, "link", "set", "eth0", "up")
 
     def remove(self) -> None:
         """Removes the namespaces, with all that is in them."""
@@ -159,7 +158,7 @@ def _remove(prefix: str) -> None:
         return
     for path in sorted(_NAMESPACES.iterdir()):
         if path.name.startswith(prefix):
-            run("ip", "netns", "del", path.name)
+            _ip("netns", "del", path.name)
 
 
 def remove_leftovers() -> None:
@@ -170,13 +169,13 @@ def remove_leftovers() -> None:
         owner = path.name.removeprefix(_PREFIX).partition("-")[0]
         is_ours = path.name.startswith(_PREFIX) and owner.isdigit()
         if is_ours and not Path("/proc", owner).exists():
-            run("ip", "netns", "del", path.name)
+            _ip("netns", "del", path.name)
 
 
 @contextmanager
 def a_network(nodes: Sequence[str]) -> Iterator[Network]:
     """A network for nodes of these names, removed at the end. Raises :class:`CannotRun`."""
-    check_machine()
+    check_host()
     remove_leftovers()
     network = Network(nodes)
     try:

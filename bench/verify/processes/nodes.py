@@ -1,8 +1,4 @@
-"""A cluster of ``quorate serve`` processes, each in its own namespace.
-
-Trio tasks wait for these nodes, since faults and clients go on meanwhile; the waits of
-``bench/harness/nodes`` would block them.
-"""
+"""A cluster of ``quorate serve`` processes, each in its own namespace."""
 
 from __future__ import annotations
 
@@ -18,7 +14,8 @@ from typing import Final
 
 import trio
 
-from quorate.bench.load.runs.scratch import COMMAND, environment
+from quorate.bench.harness.launcher import COMMAND, environment, last_words
+from quorate.bench.harness.launcher_async import reap, spawn
 from quorate.bench.verify.processes.network import CLIENTS, Network
 
 CLIENT_PORT: Final = 7400
@@ -35,7 +32,7 @@ STORE_FAILED: Final = "quorate: the store failed"
 """The beginning of a node's last line when its store failed."""
 
 
-class ClusterFailed(Exception):
+class ClusterFailed(RuntimeError):
     """The cluster failed: a node does not serve, ends by itself, or forgets data."""
 
 
@@ -55,7 +52,7 @@ class Node:
     may_end: bool = False
     """Whether a fault has happened that must end a node."""
     joins: bool = False
-    """Whether it has joined the cluster, instead of founding it."""
+    """Whether it has joined the cluster, instead of being an initial member."""
 
     @property
     def is_up(self) -> bool:
@@ -75,7 +72,7 @@ class Cluster:
         """Nodes that will never serve again."""
         self.changing: Final[set[str]] = set()
         """Nodes that are just joining or leaving. Faults leave them alone."""
-        self._founders: Final = tuple(names)
+        self._initial_members: Final = tuple(names)
 
     def _node(self, name: str) -> Node:
         return Node(name, self.directory / "data" / name, self.directory / f"{name}.log")
@@ -86,14 +83,9 @@ class Cluster:
         return [name for name in self.nodes if name not in self.changing]
 
     @property
-    def up(self) -> list[str]:
-        """The running nodes."""
-        return [node.name for node in self.nodes.values() if node.is_up]
-
-    @property
     def url(self) -> str:
-        """The addresses of the founders."""
-        addresses = (f"{self.network.address(name)}:{CLIENT_PORT}" for name in self._founders)
+        """The addresses of the initial members."""
+        addresses = (f"{self.network.address(name)}:{CLIENT_PORT}" for name in self._initial_members)
         return f"quorate://{','.join(addresses)}"
 
     async def start(self, name: str) -> None:
@@ -104,18 +96,14 @@ class Cluster:
             others = ",".join(peers[one] for one in self.names if one != name)
             entry = ["--join", others, "--peer", peers[name]]
         else:
-            founders = ",".join(f"{one}={peers[one]}" for one in self._founders)
-            entry = ["--cluster", founders, "--groups", str(self.groups)]
+            members = ",".join(f"{one}={peers[one]}" for one in self._initial_members)
+            entry = ["--cluster", members, "--groups", str(self.groups)]
         node.is_stopped = False
-        with node.log.open("ab") as log:
-            node.process = await trio.lowlevel.open_process(
-                self.network.command(
-                    name, *node.prefix, *COMMAND, "serve", "--name", name, "--data", str(node.data),
-                    "--listen", f"{self.network.address(name)}:{CLIENT_PORT}", *entry,
-                    "--allow-plaintext", "--until-eof",
-                ),
-                stdin=-1, stdout=-1, stderr=log, env=environment(),
-            )
+        command = [
+            *node.prefix, *COMMAND, "serve", "--name", name, "--data", str(node.data), *entry,
+            "--listen", f"{self.network.address(name)}:{CLIENT_PORT}", "--allow-plaintext", "--until-eof",
+        ]
+        node.process = await spawn(self.network.command(name, *command), node.log)
 
     async def wait_until_ready(self, name: str, seconds: float = START_SECONDS) -> None:
         """Waits until a started node serves. Raises :class:`ClusterFailed` if it does not."""
@@ -128,7 +116,7 @@ class Cluster:
                 data = await process.stdout.receive_some()
                 if not data:
                     await process.wait()  # It may still be ending, which `clear_away` would take for running.
-                    raise ClusterFailed(f"{name} ended instead of serving: {self.last_words(name)}")
+                    raise ClusterFailed(f"{name} ended instead of serving: {self._last_words(name)}")
                 said += data
         if not said.startswith(b"ready: "):
             raise ClusterFailed(f"{name} did not serve within {seconds:.0f} s")
@@ -157,7 +145,7 @@ class Cluster:
         with trio.move_on_after(TERM_SECONDS):
             code = await self._ended(name)
         if code != 0:
-            raise ClusterFailed(f"{name} was removed, and ended with code {code}: {self.last_words(name)}")
+            raise ClusterFailed(f"{name} was removed, and exited with code {code}: {self._last_words(name)}")
         await trio.to_thread.run_sync(partial(shutil.rmtree, self.nodes.pop(name).data))
         self.changing.discard(name)
 
@@ -189,9 +177,7 @@ class Cluster:
         with trio.move_on_after(COMMAND_SECONDS):
             while True:
                 ran = await trio.run_process(
-                    self.network.command(
-                        CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30",
-                    ),
+                    self.network.command(CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30"),
                     check=False, capture_stdout=True, capture_stderr=True, env=environment(),
                 )
                 if ran.returncode in (0, NOT_FOUND):
@@ -200,10 +186,8 @@ class Cluster:
                 await trio.sleep(0.5)
         raise ClusterFailed(f"quorate {' '.join(words)} does not end: {said.decode(errors='replace')}")
 
-    def last_words(self, name: str) -> str:
-        """The last line that a node logged."""
-        lines = self.nodes[name].log.read_text(errors="replace").strip().splitlines()
-        return lines[-1] if lines else "it said nothing"
+    def _last_words(self, name: str) -> str:
+        return last_words(self.nodes[name].log)
 
     def signal(self, name: str, number: signal.Signals) -> None:
         """Sends a signal to a node that was started."""
@@ -219,7 +203,7 @@ class Cluster:
             node = self.nodes[name]
             if node.process is not None and node.process.poll() is not None and not node.may_end:
                 code = node.process.returncode
-                raise ClusterFailed(f"{name} ended by itself with code {code}: {self.last_words(name)}")
+                raise ClusterFailed(f"{name} exited unexpectedly with code {code}: {self._last_words(name)}")
 
     async def kill(self, names: Sequence[str]) -> None:
         """Kills nodes by SIGKILL, all before it waits for any. Raises what :meth:`check` does."""
@@ -241,19 +225,15 @@ class Cluster:
         if code is None:
             raise ClusterFailed(f"{name} did not stop within {TERM_SECONDS:.0f} s of TERM")
         if code:
-            raise ClusterFailed(f"{name} ended with code {code} after TERM: {self.last_words(name)}")
+            raise ClusterFailed(f"{name} exited with code {code} after TERM: {self._last_words(name)}")
 
     async def _ended(self, name: str) -> int | None:
         node = self.nodes[name]
-        process = node.process
-        if process is None:
+        if node.process is None:
             return None
-        await process.wait()
+        code = await reap(node.process)
         node.process = None
-        for pipe in (process.stdin, process.stdout):
-            if pipe is not None:
-                await pipe.aclose()
-        return process.returncode
+        return code
 
     async def clear_away(self, name: str) -> str | None:
         """The last words of a node that ended by itself, which can then be restarted; None if it has not
@@ -262,7 +242,7 @@ class Cluster:
         if node.process is None or node.process.poll() is None:
             return None
         code = await self._ended(name)
-        return f"{name} ended by itself with code {code}: {self.last_words(name)}"
+        return f"{name} exited unexpectedly with code {code}: {self._last_words(name)}"
 
     def tracebacks(self) -> list[str]:
         """Nodes that logged a traceback, which none ever should."""
@@ -286,8 +266,3 @@ async def a_cluster(
         yield cluster
     finally:
         await cluster.end()
-
-
-def remove(directory: Path) -> None:
-    """Removes an episode's directory."""
-    shutil.rmtree(directory)

@@ -1,14 +1,14 @@
-"""Pictures of a run, as SVG for its report."""
+"""Finds the gaps between acknowledged writes, and draws them and the faults as SVG for the report."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from html import escape
 from typing import Final
 
-from quorate.bench.verify.processes.episode import InjectedFault, Outcome
-from quorate.bench.verify.processes.gaps import Gap
 from quorate.bench.verify.processes.recorder import ALL
+from quorate.bench.verify.processes.runner import InjectedFault, Outcome
 
 WIDTH: Final = 1080
 LEFT: Final = 46
@@ -26,12 +26,39 @@ _HUES: Final = {
 }
 
 
+@dataclass(frozen=True)
+class Gap:
+    """A time without an acknowledged write."""
+
+    episode: int
+    whose: str
+    """The workload, or :data:`quorate.bench.verify.processes.recorder.ALL`."""
+    at: float
+    """Seconds from the episode's beginning."""
+    seconds: float
+    faults: list[InjectedFault]
+    """Faults during the gap, or up to a second before it."""
+
+
+def gaps_of(outcome: Outcome) -> list[Gap]:
+    """The gaps of an episode. Those after its healing and first progress do not count: the load ends then."""
+    found = []
+    over = outcome.healed + (outcome.progress_seconds or 0.0) if outcome.healed else float("inf")
+    for sample in outcome.samples:
+        for whose, begin, end in sample["gaps"]:
+            if begin > over - 1.0:
+                continue
+            at_work = [one for one in outcome.faults if one.begin < end and one.end + 1.0 > begin]
+            found.append(Gap(outcome.number, whose, begin - outcome.begin, end - begin, at_work))
+    return found
+
+
 def colour(name: str) -> str:
     """The colour of a fault."""
     return _HUES.get(name, "#666666")
 
 
-def _band(one: InjectedFault, x: float, width: float, y: float, height: float, opacity: float) -> str:
+def _band(one: InjectedFault, x: float, width: float, y: float, height: float, *, opacity: float) -> str:
     text = f"{one.name}: {one.text}, {one.end - one.begin:.1f} s"
     return (
         f'<rect x="{x:.1f}" y="{y}" width="{max(width, 1.5):.1f}" height="{height}" '
@@ -62,7 +89,7 @@ def overview(outcomes: Sequence[Outcome]) -> str:
         )
         for one in outcome.faults:
             at = LEFT + (one.begin - begin) * scale
-            parts.append(_band(one, at, (one.end - one.begin) * scale, TOP + HEIGHT + 4, 16, 0.9))
+            parts.append(_band(one, at, (one.end - one.begin) * scale, TOP + HEIGHT + 4, 16, opacity=0.9))
     parts += [_area(curve, top, "#30455c", 0.85) for curve in curves]
     parts += _axis(top)
     step = _step((end - begin) / 60)
@@ -73,7 +100,7 @@ def overview(outcomes: Sequence[Outcome]) -> str:
         minute += step
     return (
         "<h2>The run</h2><p>Acknowledged writes a second of all workloads together, and the faults below. "
-        "Between episodes histories are judged and a fresh cluster is founded.</p>"
+        "Between episodes histories are judged and a new cluster starts.</p>"
         f'<svg viewBox="0 0 {WIDTH} {TOP + HEIGHT + 42}">{"".join(parts)}</svg>'
     )
 
@@ -92,8 +119,8 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
     parts = []
     for one, lane in zip(outcome.faults, lanes, strict=True):
         x, width = LEFT + (one.begin - outcome.begin) * scale, (one.end - one.begin) * scale
-        parts.append(_band(one, x, width, TOP, HEIGHT, 0.13))
-        parts.append(_band(one, x, width, base + 8 + 15 * lane, 13, 0.9))
+        parts.append(_band(one, x, width, TOP, HEIGHT, opacity=0.13))
+        parts.append(_band(one, x, width, base + 8 + 15 * lane, 13, opacity=0.9))
         if width > 6 * len(one.name):
             parts.append(f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
                          f"{escape(one.name)}</text>")

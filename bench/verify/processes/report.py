@@ -14,10 +14,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.harness.pages import CSS, document
-from quorate.bench.verify.processes.episode import InjectedFault, Outcome
-from quorate.bench.verify.processes.gaps import gaps_of
-from quorate.bench.verify.processes.pictures import colour, episode_picture, overview
+from quorate.bench.verify.processes.pictures import colour, episode_picture, gaps_of, overview
 from quorate.bench.verify.processes.recorder import ALL, GAP_SECONDS, WORKLOAD_GAP_SECONDS
+from quorate.bench.verify.processes.runner import InjectedFault, Outcome
 
 GAPS_SHOWN: Final = 20
 
@@ -46,7 +45,7 @@ class Run:
 
 
 def write_report(run: Run, directory: Path) -> None:
-    """Writes the report. It replaces the former one in one step, so that no reader sees a part."""
+    """Writes the report. It replaces the previous one in one step, so that no reader sees a part."""
     unfinished = directory / "report.html.new"
     unfinished.write_text(page(run), encoding="utf-8")
     unfinished.replace(directory / "report.html")
@@ -86,7 +85,7 @@ def _head(run: Run) -> str:
     said = f"Failed episodes: {len(failed)}" if failed else "No violation, no hang"
     return (
         f'<h1>Faults on real processes <em class="{state}">{said}</em></h1>'
-        "<p>Real nodes in network namespaces of one machine, each episode with a fresh cluster: load, "
+        "<p>Real nodes in network namespaces of one host, each episode with a fresh cluster: load, "
         "faults, healing, and then progress and equal state are demanded and all histories judged. Begun "
         f"{run.began:%Y-%m-%d %H:%M} UTC, seed {run.seed}. {facts}</p>"
         f'<div class="tiles">{shown}</div>'

@@ -18,6 +18,8 @@ from typing import Any, Final
 import pyfuse3
 import trio
 
+from quorate.bench.harness.launcher_async import lines
+
 KEEP_SECONDS: Final = 0.0
 """How long the kernel may cache entries."""
 
@@ -222,13 +224,10 @@ class _errors:
 
 
 async def _read_commands(file_system: PassThrough) -> None:
-    rest = b""
-    async for data in trio.lowlevel.FdStream(os.dup(0)):
-        *lines, rest = (rest + data).split(b"\n")
-        for line in lines:
-            word, _, seconds = line.decode().partition(" ")
-            file_system.sync_seconds = float(seconds) if word == "slow" else 0.0
-            file_system.is_failing = word == "fail"
+    async for line in lines(trio.lowlevel.FdStream(os.dup(0))):
+        word, _, seconds = line.decode().partition(" ")
+        file_system.sync_seconds = float(seconds) if word == "slow" else 0.0
+        file_system.is_failing = word == "fail"
     pyfuse3.terminate()
 
 
@@ -243,9 +242,7 @@ async def serve(file_system: PassThrough) -> None:
 
 def main() -> None:
     """The command line, used by the harness alone."""
-    parser = argparse.ArgumentParser(
-        prog="python -m quorate.bench.verify.processes.slowfs", description=__doc__
-    )
+    parser = argparse.ArgumentParser(prog="python -m quorate.bench.processes.slowfs", description=__doc__)
     parser.add_argument("directory", type=Path)
     parser.add_argument("mount", type=Path)
     arguments = parser.parse_args()

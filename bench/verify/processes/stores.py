@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib.util import find_spec
@@ -12,8 +11,8 @@ from typing import Final
 
 import trio
 
-from quorate.bench.load.runs.scratch import environment
-from quorate.bench.verify.processes.network import run
+from quorate.bench.harness.launcher import bench_command, run
+from quorate.bench.harness.launcher_async import lines, spawn
 from quorate.bench.verify.processes.nodes import Cluster, ClusterFailed
 
 SMALL: Final = "small"
@@ -59,15 +58,11 @@ class Disk:
 
     async def read(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Reads the file system's output, and notes when it is mounted."""
-        if self._process is None or self._process.stdout is None:
-            raise ClusterFailed("this disk is no process")
-        rest = b""
-        async for data in self._process.stdout:
-            *lines, rest = (rest + data).split(b"\n")
-            for line in lines:
-                if line == b"ready":
-                    task_status.started()
-                self.failed += line == b"failed"
+        assert self._process is not None
+        async for line in lines(self._process.stdout):
+            if line == b"ready":
+                task_status.started()
+            self.failed += line == b"failed"
 
 
 @asynccontextmanager
@@ -85,7 +80,7 @@ async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, D
                 mount = cluster.directory / f"disk-{name}"
                 mount.mkdir()
                 if kind == SMALL:
-                    run("mount", "-t", "tmpfs", "-o", f"size={SMALL_MEBIBYTES}m", "tmpfs", str(mount))
+                    run(["mount", "-t", "tmpfs", "-o", f"size={SMALL_MEBIBYTES}m", "tmpfs", str(mount)])
                     made[name] = Disk(mount)
                 else:
                     made[name] = await _slow(cluster, name, mount, nursery)
@@ -106,16 +101,11 @@ async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, D
 async def _slow(cluster: Cluster, name: str, mount: Path, nursery: trio.Nursery) -> Disk:
     directory = cluster.directory / f"disk-of-{name}"
     directory.mkdir()
-    with (cluster.directory / f"disk-{name}.log").open("wb") as errors:
-        process = await trio.lowlevel.open_process(
-            [sys.executable, "-P", "-m", "quorate.bench.verify.processes.slowfs", str(directory), str(mount)],
-            stdin=-1, stdout=-1, stderr=errors, env=environment(),
-        )
-    disk = Disk(mount, process)
+    log = cluster.directory / f"disk-{name}.log"
+    disk = Disk(mount, await spawn(bench_command("processes.slowfs", str(directory), str(mount)), log))
     with trio.move_on_after(10):
         await nursery.start(disk.read)
         return disk
-    log = cluster.directory / f"disk-{name}.log"
     raise ClusterFailed(f"no file system with slow syncs: {log.read_text()}")
 
 
@@ -129,5 +119,5 @@ def _save(cluster: Cluster) -> None:
 def _unmount(mounts: list[Path]) -> None:
     for mount in mounts:
         if mount.is_mount():
-            run("umount", "-l", str(mount))
+            run(["umount", "-l", str(mount)])
     mounts.clear()

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.harness.programs.ending import end_by_term
-from quorate.bench.harness.programs.reports import Section, page
+from quorate.bench.harness.program import end_by_term
 from quorate.bench.load.growth.__main__ import SECTIONS, main
 from quorate.bench.load.growth.loads import Windows
 from quorate.bench.load.growth.options import Options
@@ -31,6 +30,7 @@ from quorate.bench.load.growth.results import (
 from quorate.bench.load.growth.rocksfiles import Job, WalGrowth, clipped, jobs
 from quorate.bench.load.growth.shown import sections
 from quorate.bench.load.runs.results import Shape
+from quorate.bench.load.scenario.reports import Section, page
 from tests.helpers.bench_runs import MACHINE, measurement, svg
 
 pytestmark = pytest.mark.long("laboratory")

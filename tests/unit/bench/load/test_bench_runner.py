@@ -174,7 +174,7 @@ def test_a_system_that_does_not_start_is_skipped(
     ("program", "reason"),
     [
         ("import sys; print('out'); sys.exit('one\\nno node is in reach')", "no node is in reach"),
-        ("import sys; sys.exit(7)", "the load ended with code 7"),
+        ("import sys; sys.exit(7)", "the load exited with code 7"),
         ("print('{}')", "the load printed no result"),
         ("print('nothing of the kind')", "the load printed no result"),
         ("pass", "the load printed no result"),

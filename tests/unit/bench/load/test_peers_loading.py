@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.bench.harness.servers import Servers
 from quorate.bench.load.peers.loading import Keys, Side, measure_recovery, measure_threads
-from quorate.bench.load.peers.serving import Servers
 from quorate.bench.load.runs import loops
 from quorate.bench.load.runs.recording import BEGUN, LoaderArguments, LoadFailed, conclude, print_begun
 from quorate.bench.load.runs.results import Load, Shape

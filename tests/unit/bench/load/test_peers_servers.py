@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from quorate.bench.harness.etcd import command as etcd_command
+from quorate.bench.harness.servers import Servers, make_directory
 from quorate.bench.load.peers import installing
-from quorate.bench.load.peers.etcd_server import command as etcd_command
 from quorate.bench.load.peers.nats_server import configuration as nats_configuration
 from quorate.bench.load.peers.pipeline_server import command as pipeline_command
 from quorate.bench.load.peers.pysyncobj_server import Periods
 from quorate.bench.load.peers.pysyncobj_server import command as pysyncobj_command
-from quorate.bench.load.peers.serving import Servers, make_directory
 from quorate.bench.load.peers.zookeeper_server import configuration as zookeeper_configuration
 from tests.helpers.waiting import wait_until
 
@@ -57,8 +57,8 @@ def test_zookeeper_of_one_runs_without_a_quorum(tmp_path: Path) -> None:
 
 
 def test_nats_of_three_is_a_cluster_and_of_one_is_not(tmp_path: Path) -> None:
-    assert "nats-route://127.0.0.1:6" in nats_configuration("n1", tmp_path, 1, 2, 4, [4, 5, 6])
-    assert "cluster" not in nats_configuration("n1", tmp_path, 1, 2, 4, [4])
+    assert "nats-route://127.0.0.1:6" in nats_configuration("n1", tmp_path, (1, 2, 4), [4, 5, 6])
+    assert "cluster" not in nats_configuration("n1", tmp_path, (1, 2, 4), [4])
 
 
 def test_a_pysyncobj_node_knows_all_others(tmp_path: Path) -> None:
@@ -79,7 +79,9 @@ def test_the_error_has_the_output_of_a_server_that_ended(tmp_path: Path) -> None
     servers.start("n1", SLEEPER)
     servers.start("n2", [sys.executable, "-c", "print('the port is taken'); raise SystemExit(3)"])
     survivor = servers.pids[0]
-    with pytest.raises(RuntimeError, match=r"(?s)n2 ended with code 3 instead of serving.*the port is taken"):
+    with pytest.raises(
+        RuntimeError, match=r"(?s)n2 exited with code 3 instead of serving.*the port is taken"
+    ):
         servers.wait(lambda: False)
     with pytest.raises(ProcessLookupError):
         os.kill(survivor, 0)

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from quorate.bench.harness.launcher import environment
 from quorate.bench.load.peers.catalog import (
     ETCD_NATIVE_WORKLOADS,
     SUBJECTS,
@@ -20,7 +21,6 @@ from quorate.bench.load.peers.catalog import (
 from quorate.bench.load.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.load.runs.recording import BEGUN, LoaderArguments
 from quorate.bench.load.runs.results import Load, Shape
-from quorate.bench.load.runs.scratch import environment
 from quorate.bench.load.runs.subjects import Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
 
@@ -137,12 +137,12 @@ def test_etcds_own_client_loads_the_nodes_of_quorate(tmp_path: Path) -> None:
 def test_a_load_on_nothing_ends_with_one_line(module: str) -> None:
     peer = next(
         one for one in SUBJECTS
-        if f"quorate.bench.load.peers.{module}"
+        if f"quorate.bench.peers.{module}"
         in one.load(Running(), Shape(workload="write", callers=1), 1.0, 0.0)
     )
     if (reason := peer.missing()) is not None:
         pytest.skip(reason)
-    command = [sys.executable, "-P", "-m", f"quorate.bench.load.peers.{module}", "--target", "127.0.0.1:9"]
+    command = [sys.executable, "-P", "-m", f"quorate.bench.peers.{module}", "--target", "127.0.0.1:9"]
     done = subprocess.run(
         [*command, "--workload", "write", "--callers", "1", "--seconds", "1"], capture_output=True, text=True,
         env=environment(), timeout=90, check=False,

@@ -9,15 +9,13 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.verify.processes.__main__ import parser, run
-from quorate.bench.verify.processes.episode import InjectedFault, Outcome
 from quorate.bench.verify.processes.faults import REGISTRY
-from quorate.bench.verify.processes.faults_all import LOADED
+from quorate.bench.verify.processes.faults_all import LOADED, plans
 from quorate.bench.verify.processes.gap import Trial, _analyse
-from quorate.bench.verify.processes.gaps import gaps_of
-from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.network import CannotRun
-from quorate.bench.verify.processes.planning import plans
+from quorate.bench.verify.processes.pictures import gaps_of
 from quorate.bench.verify.processes.report import Run, page
+from quorate.bench.verify.processes.runner import InjectedFault, Outcome, judged
 
 pytestmark = pytest.mark.long("laboratory")
 ALL = [REGISTRY[name] for name in LOADED]
@@ -62,11 +60,14 @@ def test_an_impossible_history_fails_its_episode(tmp_path: Path) -> None:
     ]
     (tmp_path / "counter.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
     outcome = Outcome(1, "1/1", 3, ["counter", "map"])
-    judge(outcome, tmp_path)
+    with judged(outcome, tmp_path):
+        raise ExceptionGroup("of a nursery", [RuntimeError(f"see {tmp_path}/n1.log"), KeyError("a bug")])
     assert outcome.verdicts["counter"]["verdict"] == "violation"
     assert outcome.verdicts["map"]["text"] == "there is no history"
     assert "counter c" in (tmp_path / "counter.html").read_text()
-    assert len(outcome.problems) == 2
+    assert len(outcome.problems) == 4
+    assert outcome.problems[0] == "see n1.log"
+    assert "KeyError" in outcome.problems[1]
     assert not outcome.is_good
 
 

@@ -5,24 +5,27 @@ from __future__ import annotations
 import re
 import signal
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.load.peers.installing import NATIVE
-from quorate.bench.load.peers.serving import (
+from quorate.bench.harness.launcher import find_program
+from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.servers import (
     CountingServers,
     Servers,
     ask,
     ask_text,
-    find_program,
-    free_ports,
     make_directory,
     node_names,
     said,
 )
 
-GO_MODULE: Final = Path(__file__).parent / "native" / "etcd" / "go.mod"
-MEMBER: Final = Path(__file__).parent / "native" / "etcd-member"
+NATIVE: Final = Path(sys.prefix) / "peers"
+"""``make install-peers`` puts the programs in Go and Java here, in the virtual environment."""
+_SOURCES: Final = Path(__file__).parents[1] / "load" / "peers" / "native"
+GO_MODULE: Final = _SOURCES / "etcd" / "go.mod"
+MEMBER: Final = _SOURCES / "etcd-member"
 """A program in Go that is a server of etcd 3.6."""
 SYNCS: Final = re.compile(
     r"^etcd_disk_(?:wal_fsync|backend_commit)_duration_seconds_count (\S+)$", re.MULTILINE
@@ -32,7 +35,7 @@ QUOTA_BYTES: Final = 8 << 30
 
 
 def find_etcd() -> str | None:
-    """The newest server that there is."""
+    """The path of etcd 3.6 if it is built, or else of the installed etcd."""
     built = NATIVE / "etcd-member"
     return str(built) if built.exists() else find_program("etcd")
 

@@ -1,14 +1,16 @@
-"""Faults of a node's computer: its disk, its files, its clock, and its network's delay."""
+"""Faults of a node's host: its disk, its files, its clock, and its network's delay."""
 
 from __future__ import annotations
 
-import sys
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import ClassVar, Final
 
 import trio
 
-from quorate.bench.load.runs.scratch import environment
+from quorate.bench.harness.launcher import bench_command
+from quorate.bench.harness.launcher_async import running
 from quorate.bench.verify.processes.faults import Fault, Surroundings, fault
 from quorate.bench.verify.processes.network import Network, Rule
 from quorate.bench.verify.processes.nodes import STORE_FAILED, ClusterFailed
@@ -20,21 +22,14 @@ END_SECONDS: Final = 10.0
 DAY: Final = 86_400
 
 
-async def start_holder(
-    network: Network, name: str, least_s: float, most_s: float, holders: list[trio.Process]
-) -> None:
-    """Starts ``holding.py`` for a node's ``QUEUE``, and adds it to the ``holders`` that the caller must end.
-    Raises :class:`ClusterFailed`."""
-    process = await trio.lowlevel.open_process(
-        network.command(
-            name, sys.executable, "-P", "-m", "quorate.bench.verify.processes.holding", "--queue", str(QUEUE),
-            "--least", f"{least_s}", "--most", f"{most_s}",
-        ),
-        stdout=-1, env=environment(),
-    )
-    holders.append(process)
-    if process.stdout is None or not await process.stdout.receive_some():
-        raise ClusterFailed("no packets can be held back here")
+@asynccontextmanager
+async def delayer(network: Network, name: str, least_s: float, most_s: float) -> AsyncIterator[None]:
+    """Runs ``delaying.py`` for a node's ``QUEUE``. Raises :class:`ClusterFailed`."""
+    options = "--queue", str(QUEUE), "--least", f"{least_s}", "--most", f"{most_s}"
+    async with running(network.command(name, *bench_command("processes.delaying", *options))) as process:
+        if process.stdout is None or not await process.stdout.receive_some():
+            raise ClusterFailed("this host cannot delay packets: it has no netfilter queues")
+        yield
 
 
 @fault
@@ -47,24 +42,22 @@ class Delay(Fault):
     def __init__(self, surroundings: Surroundings) -> None:
         super().__init__(surroundings)
         self._rules: list[Rule] = []
-        self._holders: list[trio.Process] = []
+        self._delayers: Final = AsyncExitStack()
 
     async def begin(self) -> str:
         least = self.random.uniform(0.05, 0.25)
         most = least * self.random.choice((1.0, 1.2, 2.0))
         names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
         for name in names:
-            await start_holder(self.network, name, least, most, self._holders)
+            await self._delayers.enter_async_context(delayer(self.network, name, least, most))
             self._rules.append(self.network.queue(name, QUEUE))
         return f"{', '.join(names)}: {least * 1000:.0f} to {most * 1000:.0f} ms"
 
     async def end(self) -> None:
         for rule in self._rules:
             rule.lift()
-        await trio.sleep(0.6 if self._rules else 0.0)
-        for holder in self._holders:
-            holder.kill()
-            await holder.wait()
+        await trio.sleep(0.6 if self._rules else 0.0)  # A delayer's exit drops the packets that it holds.
+        await self._delayers.aclose()
 
 
 @fault

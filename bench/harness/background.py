@@ -9,7 +9,6 @@ import signal
 import time
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
-from types import TracebackType
 from typing import Final, NamedTuple
 
 import trio
@@ -36,7 +35,7 @@ class Latency(NamedTuple):
         )
 
 
-class Beside:
+class BackgroundWriters:
     """A context in which the callers write. Raises RuntimeError if they fail."""
 
     def __init__(self, url: str, callers: int = 4, pause_seconds: float = 0.02) -> None:
@@ -46,15 +45,13 @@ class Beside:
         arguments = (url, callers, pause_seconds, self._theirs)
         self._process: Final = context.Process(target=_main, args=arguments, daemon=True)
 
-    def __enter__(self) -> Beside:
+    def __enter__(self) -> BackgroundWriters:
         self._process.start()
-        self._theirs.close()
-        self.take()
+        self._theirs.close()  # Otherwise a read would not see the end of the child.
+        self.take()  # The first answer comes when the callers have connected.
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._ours.close()
         self._process.join(END_SECONDS)
         if self._process.is_alive():
@@ -67,7 +64,7 @@ class Beside:
             self._ours.send(None)
             return Latency(*self._ours.recv())
         except (EOFError, OSError):
-            raise RuntimeError("the callers of the small map ended by themselves") from None
+            raise RuntimeError("the callers of the small map have exited unexpectedly") from None
 
     def measure(self, seconds: float) -> Latency:
         """The latencies of the next seconds."""

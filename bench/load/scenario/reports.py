@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+import argparse
+import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from html import escape
 from pathlib import Path
+from tempfile import gettempdir
+from typing import Any
 
 from rich import box
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from quorate.bench.harness.arguments import directory, option, say
+from quorate.bench.harness.launcher import product
 from quorate.bench.harness.pages import document
-from quorate.bench.harness.programs.arguments import say
+from quorate.bench.harness.program import Program
 from quorate.bench.load.runs.elements import STYLE, Measured, origin, plots, swatch, table, word_cell
+from quorate.bench.load.runs.machine import describe
 from quorate.bench.load.runs.plots import Panel
-from quorate.bench.load.runs.results import keep, keep_json
+from quorate.bench.load.runs.results import keep, keep_json, try_to_write
 from quorate.bench.load.runs.summary import WIDTH
 
 
@@ -38,12 +46,33 @@ class Section:
     notes: Sequence[str] = ()
 
 
+def add_file_options(program: Program) -> None:
+    """Adds ``--data``, ``--json`` and ``--report``."""
+    option(program, "--data", "directory for the nodes' temporary data", type=directory, metavar="DIR")
+    option(program, "--json", "save the results in this file", type=_new_file, metavar="FILE")
+    option(program, "--report", "write a page with tables and plots", type=_new_file, metavar="PAGE.html")
+
+
+def _new_file(text: str) -> Path:
+    """Checks that a file can be written: before the measurement, not after it."""
+    try:
+        try_to_write(Path(text))
+    except OSError as error:
+        raise argparse.ArgumentTypeError(f"{text} cannot be written: {error.strerror}") from None
+    return Path(text)
+
+
+def heading(name: str, data: Path | None) -> dict[str, Any]:
+    """The fields with which the results of the program ``name`` begin: when, what, where and how."""
+    return {
+        "began": datetime.now(UTC).isoformat(timespec="seconds"), "product": product(),
+        "machine": describe(data or Path(gettempdir())),
+        "command": shlex.join(["python", "-m", f"quorate.bench.{name}", *sys.argv[1:]]),
+    }
+
+
 def publish(
-    title: str,
-    about: str,
-    sections: Sequence[Section],
-    measured: Measured,
-    json: Path | None,
+    title: str, about: str, sections: Sequence[Section], measured: Measured, *, json: Path | None,
     report: Path | None,
 ) -> None:
     """Prints the sections, and then writes the files that were asked for. Raises OSError."""

@@ -4,44 +4,52 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from random import Random
+from typing import Any, Final, Literal, TypeVar
 
 import trio
 
+from quorate.bench.harness.launcher import a_directory
 from quorate.bench.harness.nodes.cluster import NAMES, Cluster
-from quorate.bench.harness.nodes.limits import MemoryLimit
+from quorate.bench.harness.ports import free_node_port
 from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.quorate_subject import QUORATE, count_syncs
 from quorate.bench.load.runs.results import Load, Shape
 from quorate.bench.load.runs.runner import Observer, run_load
-from quorate.bench.load.runs.scratch import a_directory, free_node_port
+from quorate.bench.load.scenario.limits import MemoryLimit
+from quorate.router.client.client import connect
 
 T = TypeVar("T")
 Leaders = Literal["spread", "together"]
 START_SECONDS: Final = 300.0
 """For a node with a large state to serve."""
 SETTLE_SECONDS: Final = 3.0
-"""For a cluster to come to rest before it is measured."""
+"""For a cluster to become idle before it is measured."""
 WARM_UP_SECONDS: Final = 1.0
 _CHECK_SECONDS: Final = 0.5
+AWAY: Final = "n3"
+"""The node that is away."""
+STAYED: Final = ("n1", "n2")
+WRITERS: Final = 128
+UNDER_WAY: Final = 50
+"""Entries that a node may lack and still have caught up, while others write."""
 
 
 class Nodes(Cluster):
     """A cluster that is measured; see :class:`quorate.bench.load.runs.subjects.Cluster`."""
 
-    def __init__(
-        self, data: Path, port: int, groups: int, count: int, leaders: Leaders, memory_bytes: int | None,
-        flags: Sequence[str] = (),
-    ) -> None:
-        """``leaders`` and ``flags``: as for ``quorate serve``. ``memory_bytes``: the limit for each node."""
+    def __init__(self, data: Path, port: int, groups: int, count: int, flags: Sequence[str]) -> None:
+        """``flags``: more options of ``quorate serve``."""
         super().__init__(data, port, groups, count)
-        self._flags: Final = ["--leaders", leaders, *flags]
+        self._flags: Final = flags
         self._limits: Final[dict[str, MemoryLimit]] = {}
-        if memory_bytes is not None:
-            self._limits.update({name: MemoryLimit(f"quorate-{name}", memory_bytes) for name in self.names})
+
+    def limit_memory(self, limit_bytes: int) -> None:
+        """Limits each node from its next start on."""
+        self._limits.update({name: MemoryLimit(f"quorate-{name}", limit_bytes) for name in self.names})
 
     def pid(self, name: str) -> int:
         """The process of a running node."""
@@ -98,7 +106,7 @@ class Nodes(Cluster):
             limit.close()
 
     def run(self, work: Callable[..., Awaitable[T]], *arguments: object) -> T:
-        """Runs an async function. Raises RuntimeError if a node ends meanwhile."""
+        """Runs an async function. Raises RuntimeError if a node exits meanwhile."""
         return trio.run(self._run, work, arguments)
 
     async def _run(self, work: Callable[..., Awaitable[T]], arguments: Sequence[object]) -> T:
@@ -112,7 +120,7 @@ class Nodes(Cluster):
         while True:
             for name, node in self.nodes.items():
                 if (code := node.process.poll()) is not None:
-                    raise RuntimeError(f"{name} ended by itself, with code {code}: {node.last_words()}")
+                    raise RuntimeError(f"{name} exited unexpectedly with code {code}: {node.last_words()}")
             await trio.sleep(_CHECK_SECONDS)
 
 
@@ -123,9 +131,59 @@ def nodes(
 ) -> Iterator[Nodes]:
     """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
     with a_directory(parent) as data:
-        found = Nodes(data, port or free_node_port(count), groups, count, leaders, memory_bytes, flags)
+        found = Nodes(data, port or free_node_port(count), groups, count, ["--leaders", leaders, *flags])
         try:
+            if memory_bytes is not None:
+                found.limit_memory(memory_bytes)
             found.serve(*found.names)
             yield found
         finally:
             found.close()
+
+
+# --- A node that is away, and catches up ---------------------------------------------------------------
+
+
+async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
+    """Puts single entries as fast as possible."""
+    random, numbers = Random(1), iter(range(count))
+
+    async with connect(url) as client, trio.open_nursery() as nursery:
+        words = client.map("words")
+
+        async def put() -> None:
+            for number in numbers:
+                await words.put(f"key-{number % keys:07}", random.randbytes(value_bytes))
+
+        for _ in range(WRITERS):
+            nursery.start_soon(put)
+
+
+async def catch_up(cluster: Nodes, lacks_max: int = 0) -> int:
+    """Waits until the node that was away has applied what another one has, but for a few entries if others
+    write. Returns how many snapshots it has installed."""
+    while True:
+        stayed, away = await _status(cluster.url(STAYED[0])), await _status(cluster.url(AWAY))
+        applied = {one["group"]: one["applied"] for one in away["groups"]}
+        lacks = sum(max(one["applied"] - applied.get(one["group"], 0), 0) for one in stayed["groups"])
+        if lacks <= lacks_max:
+            return int(away["snapshots"]["installed"])
+        await trio.sleep(0.1)
+
+
+async def _status(url: str) -> Mapping[str, Any]:
+    async with connect(url) as client:
+        return await client.status()
+
+
+async def compare_hashes(url: str) -> int:
+    """Compares the replicas of every group. Returns how many did not answer in time. Raises RuntimeError
+    if replicas differ."""
+    async with connect(url) as client:
+        status = await client.status(hashes=True)
+    hashes: dict[int, set[str]] = {}
+    for one in status["hashes"]:
+        hashes.setdefault(one["group"], set()).add(one["hash"])
+    if differing := [group for group, found in hashes.items() if len(found) > 1]:
+        raise RuntimeError(f"replicas differ in groups {differing}")
+    return len(status["hashes_missing"])

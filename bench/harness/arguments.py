@@ -1,0 +1,106 @@
+"""Options and progress messages of the programs."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Any, Final
+
+NUMBER_MAX: Final = 1000.0
+
+
+def say(text: str) -> None:
+    """Prints a message on standard error."""
+    print(text, file=sys.stderr, flush=True)
+
+
+def show(text: str) -> None:
+    """Prints a result on standard output, at once even if that is a pipe."""
+    print(text, flush=True)
+
+
+def option(parser: argparse.ArgumentParser, flag: str, text: str, **more: Any) -> None:
+    """Adds an option. Its help ends with its default."""
+    shown = " (%(default)s)" if more.get("default") is not None else ""
+    parser.add_argument(flag, help=text + shown, **more)
+
+
+# --- Types for argparse. Each raises ArgumentTypeError ------------------------------------------------
+
+
+def numbers(text: str) -> list[float]:
+    """Numbers above 0, separated by commas."""
+    try:
+        found = [float(part) for part in text.split(",")]
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r}: expected numbers separated by commas") from None
+    if not all(0 < one <= NUMBER_MAX for one in found):
+        raise argparse.ArgumentTypeError(f"{text!r}: expected numbers above 0, at most {NUMBER_MAX:g}")
+    return found
+
+
+def number(text: str) -> float:
+    """A number above 0."""
+    found = numbers(text)
+    if len(found) != 1:
+        raise argparse.ArgumentTypeError(f"{text!r}: expected one number")
+    return found[0]
+
+
+def counts(text: str) -> list[int]:
+    """Whole numbers above 0, separated by commas."""
+    try:
+        found = [int(part) for part in text.split(",")]
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r}: expected whole numbers separated by commas") from None
+    if not all(one > 0 for one in found):
+        raise argparse.ArgumentTypeError(f"{text!r}: expected numbers above 0")
+    return found
+
+
+def count(text: str) -> int:
+    """A whole number above 0."""
+    found = counts(text)
+    if len(found) != 1:
+        raise argparse.ArgumentTypeError(f"{text!r}: expected a whole number")
+    return found[0]
+
+
+def seeds(text: str) -> range:
+    """A seed, or the first and the last one."""
+    first, _, last = text.partition("-")
+    if not first.isdecimal() or not (last or first).isdecimal() or int(last or first) < int(first):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a range of seeds like 0-99")
+    return range(int(first), int(last or first) + 1)
+
+
+def minutes(text: str) -> float:
+    """A number of minutes: above 0, and at most a day."""
+    try:
+        found = float(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of minutes") from None
+    if not 0 < found <= 24 * 60:
+        raise argparse.ArgumentTypeError("the minutes must be above 0 and at most 1440")
+    return found
+
+
+def listed(choices: Collection[str], what: str) -> Callable[[str], list[str]]:
+    """The type for some of ``choices``, separated by commas."""
+
+    def names(text: str) -> list[str]:
+        for name in text.split(","):
+            if name not in choices:
+                raise argparse.ArgumentTypeError(f"unknown {what} {name!r}: one of {', '.join(choices)}")
+        return text.split(",")
+
+    return names
+
+
+def directory(text: str) -> Path:
+    """A directory that exists."""
+    if not Path(text).is_dir():
+        raise argparse.ArgumentTypeError(f"there is no directory {text}")
+    return Path(text)

@@ -1,0 +1,134 @@
+"""Starts child processes, waits for them, and stops them. Every server and load of ``bench`` starts here.
+
+A child's standard error goes to a file, never to a pipe: nothing reads it while the child runs, and a full
+pipe would block the child. The file's last line explains most failures, so error messages quote it.
+``launcher_async.py`` has the same for trio tasks.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from importlib.metadata import version
+from importlib.resources import files
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+CODE: Final = Path(str(files("quorate"))).parent
+"""The folder with this process's ``quorate`` package: a checkout, or ``site-packages``."""
+COMMAND: Final = (sys.executable, "-P", "-m", "quorate")
+"""``-P`` keeps sources in the working directory from hiding the compiled core."""
+WAIT_SECONDS: Final = 60.0
+"""The timeout of a wait for something that must happen, even on a busy host."""
+_POLL_SECONDS: Final = 0.02
+
+
+def bench_command(module: str, *arguments: str) -> list[str]:
+    """The command line of ``python -m quorate.bench.MODULE``."""
+    return [sys.executable, "-P", "-m", f"quorate.bench.{module}", *arguments]
+
+
+def environment(code: Path = CODE) -> dict[str, str]:
+    """A child's environment. It imports Quorate from ``code``, and cannot reach the user's cluster by
+    mistake."""
+    kept = {name: value for name, value in os.environ.items() if name != "QUORATE_URL"}
+    return {**kept, "PYTHONPATH": str(code)}
+
+
+def product() -> str:
+    """Quorate's version, and whether its core is compiled."""
+    core = find_spec("quorate.raftgroup.replica")
+    compiled = core is not None and core.origin is not None and not core.origin.endswith(".py")
+    return version("quorate") + (", core compiled" if compiled else ", interpreted")
+
+
+def find_program(name: str) -> str | None:
+    """The path of a program. Debian keeps servers in a directory that only root has on its path."""
+    return shutil.which(name) or shutil.which(name, path="/usr/sbin")
+
+
+@contextmanager
+def a_directory(parent: Path | None = None) -> Iterator[Path]:
+    """A new directory that is removed at the end."""
+    with TemporaryDirectory(prefix="quorate-bench-", dir=parent, ignore_cleanup_errors=True) as name:
+        yield Path(name)
+
+
+def run(command: Sequence[str], what: str = "", *, input: str = "", **options: Any) -> str:
+    """Runs a command to its end, and returns its output. Raises RuntimeError if it fails. ``what`` replaces
+    the command line in that message. ``options`` are those of ``Popen``."""
+    options.setdefault("env", environment())
+    done = subprocess.run(command, input=input, capture_output=True, text=True, check=False, **options)
+    if done.returncode:
+        raise RuntimeError(f"{what or shlex.join(command)} failed: {done.stderr.strip()}")
+    return str(done.stdout)
+
+
+def wait_until(holds: Callable[[], object], what: str, poll_seconds: float = 0.05) -> None:
+    """Polls a condition until it holds. Raises RuntimeError, which names ``what``."""
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not holds():
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"timed out after {WAIT_SECONDS:g} s while waiting until {what}")
+        time.sleep(poll_seconds)
+
+
+def last_words(log: Path, start: int = 0, lines: int = 1) -> str:
+    """The last lines of a log, behind the offset ``start``."""
+    text = log.read_bytes()[start:].decode(errors="replace")
+    return "\n".join(text.strip().splitlines()[-lines:]) or "no message"
+
+
+class Child:
+    """One start of a program."""
+
+    def __init__(self, command: Sequence[str], log: Path, **options: Any) -> None:
+        """Appends the program's output to ``log``, which its earlier starts may share. ``options`` are those
+        of ``Popen``. Raises OSError."""
+        self._log: Final = log
+        with log.open("ab") as file:
+            self._log_start: Final = file.tell()
+            options = {"stdin": subprocess.DEVNULL, "stdout": file, "env": environment(), **options}
+            self.process: Final[subprocess.Popen[bytes]] = subprocess.Popen(command, stderr=file, **options)
+
+    def said(self) -> str:
+        """The log since this start."""
+        with self._log.open("rb") as log:
+            log.seek(self._log_start)
+            return log.read().decode(errors="replace")
+
+    def last_words(self) -> str:
+        """The last line that this start has logged."""
+        return last_words(self._log, self._log_start)
+
+    def wait_until(self, is_ready: Callable[[], bool], name: str) -> None:
+        """Polls until a server is ready. Raises RuntimeError if it exits first, or takes too long."""
+        deadline = time.monotonic() + WAIT_SECONDS
+        while not is_ready():
+            if self.process.poll() is not None or time.monotonic() > deadline:
+                raise RuntimeError(f"{name} does not start: {self.said()[-1000:]}")
+            time.sleep(_POLL_SECONDS)
+
+    def wait(self, seconds: float) -> int:
+        """Returns the exit code. Kills a process that still runs after ``seconds``, and then raises
+        subprocess.TimeoutExpired."""
+        try:
+            return self.process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            self.process.wait()
+            raise
+
+    def end(self, number: signal.Signals = signal.SIGTERM) -> int:
+        """Sends a signal unless the process has exited, and then calls :meth:`wait`."""
+        self.process.send_signal(number)
+        return self.wait(WAIT_SECONDS)

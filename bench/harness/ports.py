@@ -1,0 +1,61 @@
+"""Finds free ports on loopback."""
+
+from __future__ import annotations
+
+import random
+import socket
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+HOST: Final = "127.0.0.1"
+PEER_PORTS: Final = 100
+"""The offset from a node's client port to its peer port."""
+_CANDIDATES: Final = range(31000, 31900, 10)
+"""Below the ephemeral ports, so that no outgoing connection takes a port before its server binds it."""
+
+
+def free_port(offsets: Collection[int]) -> int:
+    """A port for which the ports at all ``offsets`` are free now. Raises OSError."""
+    # The random order makes it unlikely that two programs choose one port before either has bound it.
+    for port in random.sample(_CANDIDATES, len(_CANDIDATES)):
+        if all(_is_free(port + offset) for offset in offsets):
+            return port
+    raise OSError(f"no free ports between {_CANDIDATES.start} and {_CANDIDATES.stop}")
+
+
+def free_ports(count: int) -> list[int]:
+    """Consecutive free ports. Raises OSError."""
+    low = free_port(range(count))
+    return list(range(low, low + count))
+
+
+def free_node_port(nodes: int, *more: int) -> int:
+    """The first client port of consecutive nodes. Their peer ports and the offsets ``more`` are free, too.
+    Raises OSError."""
+    return free_port([*range(nodes), *range(PEER_PORTS, PEER_PORTS + nodes), *more])
+
+
+@contextmanager
+def reserved_ports() -> Iterator[int]:
+    """The first of nine consecutive ports. :func:`free_port` skips them even while their servers are down,
+    because the port before them stays bound."""
+    port = free_port(range(10))
+    with socket.create_server((HOST, port)):
+        yield port + 1
+
+
+def listens(port: int) -> bool:
+    """Whether a server accepts connections at a port."""
+    with socket.socket() as probe:
+        probe.settimeout(5)
+        return probe.connect_ex((HOST, port)) == 0
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind((HOST, port))
+        except OSError:
+            return False
+    return True

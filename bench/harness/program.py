@@ -1,0 +1,82 @@
+"""The command line of ``python -m quorate.bench.NAME``, and how such a program exits."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib.util import find_spec
+from typing import Any, Final
+
+from quorate.bench.harness.arguments import say
+from quorate.primitives.errors import QuorateError
+
+FAILURES: Final = (RuntimeError, QuorateError, OSError)
+"""The expected errors of nodes and their loads. Any other error is a bug, and keeps its traceback."""
+INTERRUPTED: Final = 130
+"""Exit code."""
+
+
+class Program(argparse.ArgumentParser):
+    """Parses the options of one program, and runs it. ``name`` is the public one, such as ``growth``."""
+
+    def __init__(self, name: str, description: str | None, epilog: str | None = None) -> None:
+        self.name: Final = f"quorate.bench.{name}"
+        super().__init__(f"python -m {self.name}", description=description, epilog=epilog)
+
+    @contextmanager
+    def running(self, words: Sequence[str] | None = None, options: Any = None) -> Iterator[Any]:
+        """Yields the parsed options to the program's body. SIGTERM interrupts the body as Ctrl-C does, and an
+        expected error exits with one line."""
+        parsed = self.parse_args(words, options)
+        handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+        end_by_term()
+        try:
+            with self.failing_in_one_line():
+                yield parsed
+        finally:
+            for number, handler in handlers.items():
+                signal.signal(number, handler)
+
+    @contextmanager
+    def failing_in_one_line(self, *failures: type[Exception]) -> Iterator[None]:
+        """Exits with code 130 after an interrupt, and with 1 after ``failures`` or :data:`FAILURES`."""
+        try:
+            yield
+        except BaseException as error:
+            if any(isinstance(cause, KeyboardInterrupt) for cause in causes(error)):
+                say(f"{self.name}: interrupted")
+                raise SystemExit(INTERRUPTED) from None
+            cause = first_cause(error)
+            if not isinstance(cause, (*FAILURES, *failures)):
+                raise
+            raise SystemExit(f"{self.name}: {' '.join(str(cause).split())}") from None
+
+
+def require(name: str, module: str, extra: str) -> None:
+    """Exits with one line if ``module`` is missing, which Quorate's ``extra`` installs. A package calls this
+    in its ``__init__.py``, which runs before its other modules can fail to import ``module``."""
+    if find_spec(module) is None:
+        remedy = f"pip install 'quorate[{extra}]' installs it"
+        raise SystemExit(f"quorate.bench.{name} needs the module {module}; {remedy}")
+
+
+def end_by_term() -> None:
+    """Makes SIGTERM interrupt the program as Ctrl-C does, so that it stops its servers."""
+    # A shell has its background commands ignore SIGINT, and so SIGTERM would do nothing.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    # Not KeyboardInterrupt: trio has its own handler for SIGINT.
+    signal.signal(signal.SIGTERM, lambda number, frame: signal.raise_signal(signal.SIGINT))
+
+
+def causes(error: BaseException) -> list[BaseException]:
+    """The errors within nested exception groups, or the error itself."""
+    if isinstance(error, BaseExceptionGroup):
+        return [cause for inner in error.exceptions for cause in causes(inner)]
+    return [error]
+
+
+def first_cause(error: BaseException) -> BaseException:
+    """The first of :func:`causes`."""
+    return causes(error)[0]

@@ -1,0 +1,204 @@
+"""Clusters of any system on loopback: starts their servers, restarts killed ones, and stops them all."""
+
+from __future__ import annotations
+
+import atexit
+import shlex
+import signal
+import subprocess
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorate.bench.harness.launcher import WAIT_SECONDS, Child, last_words
+
+STOP_SECONDS: Final = 20.0
+"""For a server to exit before it is killed."""
+WORDS_LINES: Final = 6
+"""Lines of a server's output in the error when it does not start."""
+
+
+class Servers:
+    """The processes of one cluster. Their output goes to ``NAME.log`` beside their data."""
+
+    def __init__(
+        self, directory: Path, leads: Callable[[str], bool] = lambda address: False,
+        stop_seconds: float = STOP_SECONDS,
+    ) -> None:
+        """``leads``: whether the server at an address leads. It may raise OSError."""
+        self._stop_seconds: Final = stop_seconds
+        self.directory: Final = directory
+        self.addresses: Sequence[str] = ()
+        """For clients: of each node, or only of the one that accepts them."""
+        self._leads: Final = leads
+        self._children: Final[dict[str, Child]] = {}
+        self._commands: Final[dict[str, tuple[Sequence[str], Mapping[str, str] | None]]] = {}
+        self._lock: Final = threading.Lock()
+        self._is_stopped = False
+        atexit.register(self.stop)
+
+    @property
+    def pids(self) -> list[int]:
+        """The processes, in the order in which they were started."""
+        return [child.process.pid for child in self._children.values()]
+
+    @property
+    def target(self) -> str:
+        """The addresses separated by commas, the current leader's first."""
+        return ",".join(address for address, _ in self.placed())
+
+    def placed(self) -> list[tuple[str, int | None]]:
+        """Addresses with their processes, if each has one. The current leader comes first."""
+        pids = self.pids if len(self.addresses) == len(self._children) else [None] * len(self.addresses)
+        return sorted(zip(self.addresses, pids, strict=True), key=self._follows)
+
+    def _follows(self, placed: tuple[str, int | None]) -> bool:
+        try:
+            return not self._leads(placed[0])
+        except OSError:
+            return True
+
+    def start(self, name: str, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+        """Starts a server, and does not wait for it. Raises RuntimeError after it has stopped the others."""
+        self._commands[name] = command, environment
+        self._log(name).write_text(f"$ {shlex.join(command)}\n")
+        try:
+            self.restart(name)
+        except OSError as error:
+            self.stop()
+            raise RuntimeError(f"{name} cannot be started: {error}") from error
+
+    def restart(self, name: str) -> None:
+        """Starts a server that is not running."""
+        command, environment = self._commands[name]
+        # A process group of its own keeps Ctrl-C away from the server. So would a session, but the kernel
+        # shares CPU time among sessions before it shares it among processes.
+        self._children[name] = Child(
+            command, self._log(name), env=environment, cwd=self.directory, process_group=0
+        )
+
+    def send_signal(self, name: str, number: signal.Signals) -> None:
+        """Sends a signal to a server, unless it has exited. After SIGKILL, waits until it has."""
+        self._children[name].process.send_signal(number)
+        if number == signal.SIGKILL:
+            self._children[name].process.wait()
+
+    def keep(self, codes: Collection[int] = (-signal.SIGKILL,)) -> None:
+        """Restarts servers that exit with one of ``codes`` from now on: by default those killed by
+        SIGKILL."""
+        for name in self._children:
+            threading.Thread(target=self._keep, args=(name, codes), daemon=True).start()
+
+    def _keep(self, name: str, codes: Collection[int]) -> None:
+        while self._children[name].process.wait() in codes:
+            with self._lock:  # Otherwise a server could start after `stop`, and outlive the program.
+                if self._is_stopped:
+                    return
+                self.restart(name)
+
+    def wait(self, is_ready: Callable[[], bool], seconds: float = WAIT_SECONDS) -> None:
+        """Waits until ``is_ready`` returns True. It may raise OSError until then. Stops all servers and
+        raises RuntimeError if one exits, or after ``seconds``."""
+        deadline = time.monotonic() + seconds
+        why = f"not all of {', '.join(self._children)} served within {seconds:.0f} s"
+        while time.monotonic() < deadline:
+            if exited := self._exited():
+                code = self._children[exited[0]].process.returncode
+                why = f"{exited[0]} exited with code {code} instead of serving"
+                break
+            with suppress(OSError):  # The server does not listen yet.
+                if is_ready():
+                    return
+            time.sleep(0.05)
+        said = self.last_words()
+        self.stop()
+        raise RuntimeError(f"{why}\n{said}")
+
+    def stop(self) -> None:
+        """Stops the servers, and waits for them. An interrupt meanwhile kills them. Safe to repeat."""
+        with self._lock:
+            self._is_stopped = True
+        try:
+            for child in self._children.values():
+                child.process.terminate()
+            deadline = time.monotonic() + self._stop_seconds
+            for child in self._children.values():
+                with suppress(subprocess.TimeoutExpired):
+                    child.wait(max(deadline - time.monotonic(), 0.1))
+        except KeyboardInterrupt:
+            for child in self._children.values():
+                child.end(signal.SIGKILL)
+            raise
+        finally:
+            atexit.unregister(self.stop)
+
+    def _exited(self) -> list[str]:
+        return [name for name, child in self._children.items() if child.process.poll() is not None]
+
+    def _log(self, name: str) -> Path:
+        return self.directory / f"{name}.log"
+
+    def last_words(self) -> str:
+        """The last output of the servers that have exited, or of all servers if none has."""
+        names = self._exited() or self._children
+        return "\n".join(f"{name}:\n{last_words(self._log(name), lines=WORDS_LINES)}" for name in names)
+
+
+class CountingServers(Servers):
+    """Servers that count their syncs."""
+
+    def __init__(self, directory: Path, leads: Callable[[str], bool], counts: Callable[[str], int]) -> None:
+        """``counts``: the syncs of the server at an address since it started. It may raise OSError."""
+        super().__init__(directory, leads)
+        self._counts: Final = counts
+
+    def syncs(self) -> int:
+        """Syncs of all servers since they started. Raises RuntimeError if one does not answer."""
+        try:
+            return sum(map(self._counts, self.addresses))
+        except OSError as error:
+            raise RuntimeError(f"a server does not report its syncs: {error}") from None
+
+
+def node_names(nodes: int) -> list[str]:
+    """``n1``, ``n2``, ``n3``."""
+    return [f"n{number + 1}" for number in range(nodes)]
+
+
+def make_directory(parent: Path, name: str) -> Path:
+    """A new directory for a node. Raises RuntimeError if it exists and is not empty."""
+    path = parent / name
+    path.mkdir(parents=True, exist_ok=True)
+    if any(path.iterdir()):
+        raise RuntimeError(f"{path} is not empty: a cluster needs a new directory")
+    return path.resolve()
+
+
+def said(command: Sequence[str]) -> str:
+    """The output of a program. Empty if it cannot run."""
+    try:
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            timeout=30, check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return done.stdout
+
+
+def ask(url: str, body: object = None) -> Any:
+    """The JSON answer to a GET, or to a POST of ``body``. Raises OSError."""
+    return msgspec.json.decode(ask_text(url, None if body is None else msgspec.json.encode(body)))
+
+
+def ask_text(url: str, body: bytes | None = None) -> str:
+    """The answer to a GET, or to a POST of ``body``. Raises OSError."""
+    with urllib.request.urlopen(urllib.request.Request(url, data=body), timeout=5) as answer:
+        text: str = answer.read().decode()
+    return text

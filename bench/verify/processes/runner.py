@@ -1,0 +1,207 @@
+"""Runs and judges one episode, for ``processes`` and for ``postgres``.
+
+An episode gets a new cluster and a directory. The two programs differ in their clusters and faults, and share
+this frame::
+
+    with judged(outcome, directory):                # 5. judges the histories
+        with a cluster:                             # 1.
+            async with under_load(...) as clients:  # 2. starts the workloads, 4. waits for their last calls
+                inject faults, heal them            # 3.
+    conclude(outcome, directory)                    # 6. keeps the directory only if there is a problem
+
+A failure of the cluster does not stop the program. It becomes a problem of the outcome, and the histories so
+far are still judged: a hang often follows a violation that tells more.
+
+The clients run in a process of their own (``client.py``). It can enter a network namespace, and the blocking
+steps of a fault cannot delay its keepalives.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+import traceback
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import asdict, dataclass, field
+from itertools import count
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from quorate.bench.harness.arguments import listed, show
+from quorate.bench.harness.launcher import bench_command
+from quorate.bench.harness.launcher_async import lines, running
+from quorate.bench.harness.program import FAILURES, causes
+from quorate.bench.verify.processes.client import RECORDED
+from quorate.bench.verify.processes.judging import judge
+from quorate.bench.verify.processes.nodes import ClusterFailed
+
+STOP_SECONDS: Final = 200.0
+"""For the load to stop and check its results. The clients have their own timeout for each step."""
+_EXIT_SECONDS: Final = 10.0
+
+
+def workloads(text: str) -> list[str]:
+    """Parses ``--workloads``. ``map`` also stands for ``register``, which uses the entries of maps."""
+    found = listed([*RECORDED, "map"], "workload")(text)
+    return list(dict.fromkeys("register" if name == "map" else name for name in found))
+
+
+@dataclass
+class InjectedFault:
+    """An injected fault. Times are of the host's monotonic clock."""
+
+    name: str
+    begin: float
+    text: str = ""
+    end: float = 0.0
+
+
+@dataclass
+class Outcome:
+    """The outcome of an episode."""
+
+    number: int
+    seed: str
+    nodes: int
+    workloads: list[str]
+    begin: float = 0.0
+    end: float = 0.0
+    healed: float = 0.0
+    progress_seconds: float | None = None
+    faults: list[InjectedFault] = field(default_factory=list)
+    samples: list[dict[str, Any]] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    verdicts: dict[str, dict[str, Any]] = field(default_factory=dict)
+    kept: str | None = None
+    """The directory with all files of a failed episode."""
+
+    @property
+    def is_good(self) -> bool:
+        """Whether there was no problem."""
+        return not self.problems
+
+    def to_json(self) -> str:
+        """The outcome as JSON, for the report."""
+        return json.dumps(asdict(self))
+
+
+@contextmanager
+def judged(outcome: Outcome, directory: Path) -> Iterator[None]:
+    """Records the errors of a block as problems, and then judges the histories in ``directory``."""
+    outcome.begin = time.monotonic()
+    try:
+        yield
+    except* Exception as group:
+        for error in causes(group):
+            is_expected = isinstance(error, FAILURES)
+            outcome.problems.append(str(error) if is_expected else "".join(traceback.format_exception(error)))
+    outcome.end = time.monotonic()
+    for texts in (outcome.problems, outcome.notes):  # The report may be read on another host.
+        texts[:] = [text.replace(f"{directory}/", "").replace(str(directory), "…") for text in texts]
+    outcome.verdicts = judge(outcome.workloads, directory)
+    for name, verdict in outcome.verdicts.items():
+        if verdict["verdict"] in ("violation", "broken"):
+            outcome.problems.append(f"{name}: {verdict['text']}")
+
+
+@contextmanager
+def removed_if_aborted(directory: Path) -> Iterator[None]:
+    """Removes the directory of an episode that is interrupted."""
+    try:
+        yield
+    except BaseException:
+        shutil.rmtree(directory)
+        raise
+
+
+def conclude(outcome: Outcome, directory: Path) -> None:
+    """Removes the directory of a good episode, or prints the problems of a failed one."""
+    if outcome.is_good:
+        shutil.rmtree(directory)
+        return
+    outcome.kept = directory.name
+    for problem in outcome.problems:
+        show(f"  FAILED: {problem}")
+    show(f"  its logs and histories are in {directory}")
+
+
+class Clients:
+    """The running clients' process."""
+
+    def __init__(self, process: trio.Process, log: Path, samples: list[dict[str, Any]]) -> None:
+        """``samples`` receives its counts of calls, ten a second."""
+        self._process: Final = process
+        self._log: Final = log
+        self._samples: Final = samples
+        self._ids: Final = count(1)
+        self._answers: Final[dict[int, dict[str, Any]]] = {}
+        self._asked: Final[dict[int, trio.Event]] = {}
+        self._has_exited = False
+
+    async def read(self) -> None:
+        """Reads its output until it exits."""
+        async for line in lines(self._process.stdout):
+            answer = json.loads(line)
+            if "counts" in answer:
+                self._samples.append(answer["counts"])
+            if "id" in answer:
+                self._answers[answer["id"]] = answer
+                self._asked[answer["id"]].set()
+        self._has_exited = True
+        for event in self._asked.values():
+            event.set()
+
+    async def ask(self, do: str, seconds: float = 5.0) -> dict[str, Any]:
+        """Sends a request and returns the answer, with ``error`` if it failed. Raises ClusterFailed if
+        the process has exited or hangs."""
+        assert self._process.stdin is not None
+        number = next(self._ids)
+        event = self._asked[number] = trio.Event()
+        line = json.dumps({"id": number, "do": do, "seconds": seconds}).encode() + b"\n"
+        try:
+            await self._process.stdin.send_all(line)
+            with trio.move_on_after(STOP_SECONDS if do == "stop" else seconds + 10):
+                await event.wait()
+        except trio.BrokenResourceError:
+            self._has_exited = True
+        if number not in self._answers:
+            if self._has_exited:
+                raise ClusterFailed(f"the clients exited: {self._log.read_text()[-2000:]}")
+            raise ClusterFailed(f"the clients do not answer {do!r}")
+        return self._answers.pop(number)
+
+
+@asynccontextmanager
+async def under_load(
+    outcome: Outcome, url: str, directory: Path, *, seed: int, pause: float, has_limits: bool = True,
+    prefix: Sequence[str] = (),
+) -> AsyncIterator[Clients]:
+    """Runs the outcome's workloads during a block, which must leave the cluster healed. ``pause``: the mean
+    seconds between a caller's calls. ``has_limits``: some calls have timeouts. ``prefix``: a command that
+    runs the clients' command line."""
+    command = bench_command(
+        "processes.client", "--url", url, "--directory", str(directory),
+        "--workloads", ",".join(outcome.workloads), "--seed", str(seed), "--pause", str(pause),
+        *([] if has_limits else ["--no-limits"]),
+    )
+    log = directory / "clients.log"
+    async with running([*prefix, *command], log) as process, trio.open_nursery() as nursery:
+        assert process.stdin is not None
+        clients = Clients(process, log, outcome.samples)
+        nursery.start_soon(clients.read)
+        try:
+            yield clients
+            answer = await clients.ask("stop")
+            outcome.problems += answer["violations"]
+            outcome.problems += [f"a call never ends: {call}" for call in answer["hung"]]
+        finally:
+            # The clients complete their histories at the end of their input. A kill would cut them short.
+            with trio.CancelScope(shield=True, deadline=trio.current_time() + _EXIT_SECONDS):
+                await process.stdin.aclose()
+                await process.wait()
+            process.kill()  # This ends the reader.
