@@ -130,7 +130,7 @@ class Reading:
         groups = self._groups.values()
         return Summary(
             self._reader.path, self._about["cluster"], self._about["time"], len(groups) - 1,
-            sum(one.entries for one in groups), sum(one.size for one in groups),
+            entries=sum(one.entries for one in groups), size=sum(one.size for one in groups),
         )
 
 
@@ -210,7 +210,9 @@ def fill(
     summary = reading.summary()
     now_s = int(time.time())
     cluster_id = successor_id(bytes.fromhex(summary.cluster), now_s * 1000)
-    restored = restoring.finish(name, store_id, cluster_id, int(summary.time), now_s, wishes)
+    restored = restoring.finish(
+        name, store_id, cluster_id, saved_s=int(summary.time), now_s=now_s, wishes=wishes
+    )
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
     return summary, restored, sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
 

@@ -22,6 +22,7 @@ import trio
 from quorate.ops.backups.plan import Plan
 from quorate.primitives.errors import Code
 from quorate.router.tls.certificates import Tls
+from quorate.router.wire.status import Backup
 from quorate.shards.logs import log
 from quorate.shards.replica.system.records import setting_record
 from quorate.shards.replica.system.state import Setting
@@ -36,17 +37,17 @@ _PAUSE_S: Final = 1.0
 _CHILD: Final = "from quorate.ops.backups.child import run; run()"
 
 
-def is_due(plan: Plan, last: Mapping[str, Any] | None, now_s: float, node: str, up: set[str]) -> bool:
+def is_due(plan: Plan, last: Backup | None, now_s: float, node: str, running: set[str]) -> bool:
     """Whether ``node`` should save a backup now. ``last`` is what the cluster knows of the last one, and
-    ``up`` are the names of the nodes that run."""
+    ``running`` has the names of the nodes that are up."""
     if last is None:
         return True
     if last["ended"] is None:
-        return last["node"] == node or last["node"] not in up  # The process that saved it is gone.
+        return last["node"] == node or last["node"] not in running  # The process that saved it is gone.
     # A time far in the future is from a wrong clock, and must not suspend the backups until then.
     if last["error"] is not None:
-        return bool(abs(now_s - last["ended"]) >= min(RETRY_S, plan.every_s))
-    return bool(abs(now_s - last["began"]) >= plan.every_s)
+        return abs(now_s - last["ended"]) >= min(RETRY_S, plan.every_s)
+    return abs(now_s - last["began"]) >= plan.every_s
 
 
 def _can_write(directory: Path) -> bool:
@@ -111,21 +112,24 @@ class Schedule:
             await trio.sleep(LOOK_S)
 
     async def _save(self) -> None:
-        last = self._node.settings.get(Setting.BACKUP) or {}
-        outcome: dict[str, Any] = {
+        last: Backup | None = self._node.settings.get(Setting.BACKUP)
+        outcome: Backup = {
             "node": self._name, "began": time.time(), "ended": None, "path": None, "bytes": None,
-            "written": None, "error": None, "saved": last.get("saved"),
+            "written": None, "error": None, "saved": last.get("saved") if last else None,
         }
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
             return  # Perhaps another node leads by now.
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._until_replaced, nursery.cancel_scope)
             async with trio.open_nursery() as saving:
-                saving.start_soon(self._note_overdue, dict(outcome))
+                saving.start_soon(self._note_overdue, outcome.copy())
                 saved, error = await self._run_command()
                 saving.cancel_scope.cancel()
-            outcome.update(saved, error=error, ended=time.time())
-            took_s = round(outcome["ended"] - outcome["began"], 1)
+            if saved:
+                outcome.update({"path": saved["path"], "bytes": saved["bytes"], "written": saved["written"]})
+            ended_s = time.time()
+            outcome.update({"error": error, "ended": ended_s})
+            took_s = round(ended_s - outcome["began"], 1)
             if error is None:
                 outcome["saved"] = outcome["began"]
                 log.info("saved a backup", path=outcome["path"], bytes=outcome["bytes"], seconds=took_s)
@@ -134,11 +138,11 @@ class Schedule:
             await self._note(outcome)
             nursery.cancel_scope.cancel()
 
-    async def _note(self, outcome: dict[str, Any]) -> None:
+    async def _note(self, outcome: Backup) -> None:
         while await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:  # noqa: ASYNC110
             await trio.sleep(_PAUSE_S)  # Group 0 elects a leader.
 
-    async def _note_overdue(self, begun: dict[str, Any]) -> None:
+    async def _note_overdue(self, begun: Backup) -> None:
         """Raises the alarm once the backup holds up the next one. It goes on, since it may only be slow."""
         await trio.sleep(self._plan.every_s)
         error = (
@@ -184,5 +188,4 @@ class Schedule:
         if done.returncode:
             said = " ".join(done.stderr.decode(errors="replace").split())
             return {}, (said or f"exit code {done.returncode}")[-ERROR_CHARS_MAX:]
-        report = json.loads(done.stdout)
-        return {name: report[name] for name in ("path", "bytes", "written")}, None
+        return json.loads(done.stdout), None

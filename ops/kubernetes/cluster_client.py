@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Final
 
 import trio
 
@@ -13,6 +13,7 @@ from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
+from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import computer_of
 
 ANSWER_S: Final = 15.0
@@ -62,7 +63,7 @@ async def remove_member(client: Client, name: str) -> bool:
     """Asks the cluster to remove a pod's nodes, unless it does so already. Returns whether all are gone; call
     this again until they are. Raises Failure if the cluster refuses, for example while another node is down.
     """
-    cluster: dict[str, Any] = await administer(client, "cluster")
+    cluster: Cluster = await administer(client, "cluster")
     found = {node["name"]: node for node in cluster["nodes"] if computer_of(node["name"]) == name}
     if name in found and found[name]["state"] != "leaving":
         await administer(client, "member-remove", found[name]["node"], False)  # The others leave with it.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from contextlib import AbstractAsyncContextManager
+from typing import Final
 
 import trio
 
@@ -24,7 +25,10 @@ from quorate.ops.kubernetes.outcomes import LOOK_S, SOON_S, Condition, Outcome
 from quorate.ops.kubernetes.removals import Removals
 from quorate.ops.kubernetes.scaling import Seen, next_step
 from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
+from quorate.router.wire.answers import Cluster
+from quorate.router.wire.status import Database
 
 
 class Clusters:
@@ -46,7 +50,7 @@ class Clusters:
         """Makes the cluster's objects in Kubernetes."""
         return ClusterObjects(cluster, self._image, self._home)
 
-    def reached(self, cluster: Object) -> Any:
+    def reached(self, cluster: Object) -> AbstractAsyncContextManager[Client]:
         """A client of the cluster; see :func:`reached`."""
         secured = (cluster["spec"].get("tls") or {}).get("secretName")
         return reached(self._addresses(cluster), self._tls if secured else None)
@@ -115,7 +119,7 @@ class Clusters:
                 del one["spec"][EVICTION_POLICY]  # Kubernetes 1.25 does not know it.
                 await self._api.apply(path_to(one), one)
 
-    async def _active(self, cluster: Object) -> tuple[dict[str, Any] | None, str]:
+    async def _active(self, cluster: Object) -> tuple[Database | None, str]:
         """What the active process reports of its database; None if no process answers, and why."""
         try:
             async with self.reached(cluster) as client:
@@ -129,7 +133,7 @@ class Clusters:
             "the same schema"
         )
 
-    async def _described(self, cluster: Object) -> tuple[dict[str, Any] | None, str]:
+    async def _described(self, cluster: Object) -> tuple[Cluster | None, str]:
         """The cluster's description of itself; None if no node answers, and why."""
         try:
             async with self.reached(cluster) as client:

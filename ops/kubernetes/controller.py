@@ -21,6 +21,7 @@ from quorate.ops.kubernetes.objects import GROUP, VERSION
 from quorate.ops.kubernetes.outcomes import Condition, Outcome, status_of
 from quorate.ops.kubernetes.primitives import Primitives
 from quorate.ops.kubernetes.watching import Key, Watched, key_of
+from quorate.primitives.backoff import Pauses
 from quorate.router.tls.certificates import Tls
 from quorate.shards.logs import log
 
@@ -107,23 +108,24 @@ class Controller:
         self, plural: str, key: Key, watched: Watched, kept: dict[tuple[str, Key], trio.Event]
     ) -> None:
         """Looks after one resource until it is gone: after each change, and from time to time."""
-        retry_s, former = RETRY_S, ""
+        pauses, logged = Pauses(RETRY_S, RETRY_MAX_S), ""
         while key in watched.objects:
             kept[plural, key] = woken = trio.Event()
             resource = watched.objects[key]
             try:
                 again_s = await self._look(plural, resource)
-                retry_s, former = RETRY_S, ""
+                pauses.reset()
+                logged = ""
             except Exception as error:  # Whatever is wrong with one resource, the others are looked after.
                 reason = _reason(error)
                 is_conflict = isinstance(error, ApiError) and error.status == 409
-                if reason != former and not is_conflict:
-                    former = reason
+                if reason != logged and not is_conflict:
+                    logged = reason
                     where = {"kind": plural, "namespace": key[0], "name": key[1]}
                     log.warning("cannot look after a resource", **where, reason=reason)
-                if retry_s >= LASTING_S and not isinstance(error, Unreachable):
+                again_s = pauses.next_s()
+                if again_s >= LASTING_S and not isinstance(error, Unreachable):
                     await self._report_problem(plural, resource, reason)
-                again_s, retry_s = retry_s, min(2 * retry_s, RETRY_MAX_S)
             with trio.move_on_after(again_s):
                 await woken.wait()
         del kept[plural, key]

@@ -6,12 +6,12 @@ deleted and created anew while its volumes stay.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.kubernetes.api import Api, Object, path_of
 from quorate.ops.kubernetes.objects import SCHEMA_ANNOTATION, schema_of
 from quorate.ops.kubernetes.outcomes import Condition
+from quorate.router.wire.status import Database
 
 SILENT_S: Final = 5.0
 """A process that has not reported to the database for this time does not count as a standby."""
@@ -41,8 +41,8 @@ async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> st
     """Why the resource would leave the cluster's data behind; empty if it names the place of that data."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
     wanted = schema_of(cluster["spec"])
-    former = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
-    schema = ((former or {}).get("metadata", {}).get("annotations") or {}).get(SCHEMA_ANNOTATION, "")
+    previous = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
+    schema = ((previous or {}).get("metadata", {}).get("annotations") or {}).get(SCHEMA_ANNOTATION, "")
     if schema == wanted:
         return ""
     if schema:
@@ -60,7 +60,7 @@ async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> st
     return ""
 
 
-def roles(database: Mapping[str, Any] | None) -> Object:
+def roles(database: Database | None) -> Object:
     """The status's fields for the active process's report; ``None`` if no process answers."""
     if database is None:
         return {"active": "", "standbys": []}
@@ -71,7 +71,7 @@ def roles(database: Mapping[str, Any] | None) -> Object:
     return {"active": database["name"], "standbys": standbys}
 
 
-def fault(database: Mapping[str, Any], name: str, replicas: int) -> Condition | None:
+def fault(database: Database, name: str, replicas: int) -> Condition | None:
     """What is wrong although all pods are ready. The text of the database's errors stays in the pods' logs,
     since it has parts of the URL."""
     active = database["name"]

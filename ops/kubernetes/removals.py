@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final
 
 import trio
@@ -34,18 +34,18 @@ def place_of(resource: Object) -> tuple[str, str, str]:
 class Removals:
     """The record, and what follows from it."""
 
-    def __init__(self, api: Api, reached: Callable[[Object], Any]) -> None:
+    def __init__(self, api: Api, reached: Callable[[Object], AbstractAsyncContextManager[Client]]) -> None:
         """``reached`` opens a client of a cluster."""
         self._api: Final = api
         self._reached: Final = reached
-        self._turns: Final[dict[tuple[str, str], trio.Lock]] = defaultdict(trio.Lock)
+        self._locks: Final[dict[tuple[str, str], trio.Lock]] = defaultdict(trio.Lock)
         """For each cluster: a resource may be created anew while its former primitive is deleted."""
 
     async def settle(self, cluster: Object, resource: Object) -> None:
         """Records whether the primitive is to be deleted with its resource. Call this before the primitive is
         created, because it first deletes the primitive of a former resource of this name. Raises Failure and
         QuorateError."""
-        async with self._turns[key_of(cluster)]:
+        async with self._locks[key_of(cluster)]:
             name, uid = resource["metadata"]["name"], resource["metadata"]["uid"]
             recorded = (await self._recorded(cluster)).get(name)
             if recorded is not None and recorded["uid"] != uid:
@@ -60,7 +60,7 @@ class Removals:
 
     async def sweep(self, cluster: Object) -> str:
         """Deletes primitives whose resources are gone. Returns why some are still there; empty if none is."""
-        async with self._turns[key_of(cluster)]:
+        async with self._locks[key_of(cluster)]:
             recorded = await self._recorded(cluster)
             if not recorded:
                 return ""

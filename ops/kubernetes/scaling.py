@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import computer_of
 
 
@@ -17,12 +17,12 @@ class Seen(NamedTuple):
     pods: int
     """The number of pods that it has, including those that are about to stop."""
     ready: int
-    cluster: Mapping[str, Any] | None
+    cluster: Cluster | None
     """The cluster's description of itself; None if no node answers."""
 
     def is_up(self, pod: str) -> bool:
         """Whether the cluster has nodes in the pod, and reaches all of them."""
-        nodes: Sequence[Mapping[str, Any]] = () if self.cluster is None else self.cluster["nodes"]
+        nodes = [] if self.cluster is None else self.cluster["nodes"]
         return {node["connected"] for node in nodes if computer_of(node["name"]) == pod} == {True}
 
 

@@ -7,6 +7,7 @@ empty volume joins. So a lost volume never leads to a second cluster.
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -17,7 +18,6 @@ from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
-from quorate.ops.kubernetes.volume import IF_NOT_NEEDED, Volume, read_volume
 from quorate.ops.nodes.config import Options, merge, parse_address
 from quorate.ops.nodes.health_port import answering
 from quorate.ops.nodes.host_processes import Plan
@@ -26,11 +26,51 @@ from quorate.router.tls.certificates import Tls
 from quorate.shards.logs import log
 from quorate.shards.storage.store.directory import further_with_data, may_be_last_copy
 from quorate.shards.storage.store.set_aside import delete_store
+from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file
 
 PAUSE_S: Final = 2.0
 FOUNDED: Final = "founded"
 """The key in the config map that says that there is a cluster."""
 _PREPARING: Final = {"cluster": "the node is being prepared; its log says more"}
+IF_NOT_NEEDED: Final = (
+    "if `quorate status` in another pod shows a leader for every group, delete this pod's claim and the pod, "
+    "and the node joins again; otherwise keep the volume, and see `quorate recover --help`"
+)
+"""The advice for a volume that its node cannot use. A group with a leader has a majority without it."""
+
+
+class Volume(NamedTuple):
+    """The node's membership, as far as its directory records it."""
+
+    store_id: bytes = b""
+    """Empty if there is no store yet."""
+    founders: tuple[str, ...] = ()
+    """The names of the nodes that founded the cluster together with this one."""
+    has_joined: bool = False
+    """Whether the node joined its cluster, or was restored from a backup."""
+    is_removed: bool = False
+    """Whether the cluster has removed the node, so that the directory cannot be used any more."""
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the node has a cluster."""
+        return bool(self.founders) or self.has_joined
+
+
+def read_volume(data: Path) -> Volume:
+    """Reads a node's directory, which may not exist. Raises Failure."""
+    try:
+        store, founding, admission, removed = (
+            read_small_file(data / name) for name in ("store", "founding", "admission", "removed")
+        )
+    except (SmallFileDamaged, ValueError, OSError) as error:
+        raise Failure(f"cannot read {data}: {error}. The volume may be damaged: {IF_NOT_NEEDED}") from None
+    return Volume(
+        b"" if store is None else bytes.fromhex(store["id"]),
+        () if founding is None else tuple(sorted(founding["stores"])),
+        admission is not None,
+        removed is not None,
+    )
 
 
 class Scale(NamedTuple):
@@ -112,7 +152,7 @@ class Start:
             return {}
         return {"cluster": self._cluster([place.pod(one) for one in range(self._founders)])}
 
-    def _cluster(self, names: Any) -> dict[str, str]:
+    def _cluster(self, names: Iterable[str]) -> dict[str, str]:
         ordinals = {name: int(name.rpartition("-")[2]) for name in names}
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 

@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable
+from quorate.primitives.backoff import Pauses
 from quorate.shards.logs import log
 
 PAUSE_S: Final = 1.0
@@ -48,7 +49,7 @@ class Watched:
 
     async def run(self) -> None:
         """Follows the objects until cancelled, whatever happens to the API server and the connection."""
-        pause_s = 0.0
+        pauses = Pauses(PAUSE_S, PAUSE_MAX_S)
         while True:
             begun, asked_s = math.inf, 0.0
             try:
@@ -69,22 +70,22 @@ class Watched:
                 log.warning("a watch has sent what makes no sense", path=self._path, reason=repr(error))
                 self._version = ""
             if trio.current_time() - begun >= LASTING_S:
-                pause_s = 0.0
+                pauses.reset()
+                await trio.sleep(asked_s)
             else:
-                pause_s = min(max(2 * pause_s, PAUSE_S), PAUSE_MAX_S)
-            await trio.sleep(max(pause_s, asked_s))
+                await trio.sleep(max(pauses.next_s(), asked_s))
 
     async def _list(self) -> None:
         query = "".join(f"?{name}={value}" for name, value in self._query.items())
         found = await self._api.request("GET", f"{self._path}{query}")
         present = {key_of(item): item for item in found.get("items") or ()}
-        former = dict(self.objects)
+        previous = dict(self.objects)
         self.objects.clear()
         self.objects.update(present)
         self._version = found["metadata"]["resourceVersion"]
         self.known.set()
-        for key, item in (former | present).items():
-            if former.get(key) != present.get(key):
+        for key, item in (previous | present).items():
+            if previous.get(key) != present.get(key):
                 self._changed(item)
 
     async def _follow(self) -> None:

@@ -19,6 +19,7 @@ from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call
 from quorate.router.slots import slot_of_name, slot_of_partition
+from quorate.router.wire.answers import PrimitiveDescription
 
 T = TypeVar("T")
 
@@ -110,7 +111,9 @@ class Administrator:
                 core.cancel(driver.clock(), call)
         return sorted(results.items())
 
-    async def _primitive(self, usual: str, name: str, namespace: str | None = None) -> dict[str, Any] | None:
+    async def _primitive(
+        self, usual: str, name: str, namespace: str | None = None
+    ) -> PrimitiveDescription | None:
         """Looks a name up and finds its partitions."""
         driver, core = self._driver, self._driver.core
         space, called = check_namespace(usual if namespace is None else namespace), check_full_name(name)

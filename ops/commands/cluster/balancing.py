@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import Flag
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import notice
 from quorate.ops.cli.output import Answer, Rows, write_result
 from quorate.ops.cli.program import App
-from quorate.ops.commands.cluster.changes import Cluster, changing_slowly, slots_to_move, wait_until
+from quorate.ops.commands.cluster.changes import run_change, wait_until
 from quorate.ops.commands.cluster.distance import leader_zone, timing
 from quorate.ops.commands.cluster.leaderships import move_leaderships
 from quorate.primitives.levels import LEVEL
+from quorate.router.client.client import Client
+from quorate.router.wire.answers import BalancePlan, Cluster
 
 app: Final = App("cluster", help="The cluster as a whole: its features, timing and leaders.")
 app.command(timing)
@@ -48,30 +50,25 @@ async def rebalance(
     """
     if dry_run:
         async with reading(common) as client:
-            answer = await administer(client, "plan", True)
-            changing = (await administer(client, "cluster"))["changing_groups"]
-        if answer["more"]:
-            notice(f"these are only the first {len(answer['steps'])} steps")
-        if changing:
-            notice(f"replicas are still moving in {changing} of the groups: see `quorate status`")
-        elif not answer["steps"]:
+            plan: BalancePlan = await administer(client, "plan", True)
+            cluster: Cluster = await administer(client, "cluster")
+        if plan["more"]:
+            notice(f"these are only the first {len(plan['steps'])} steps")
+        if moving := cluster["changing_groups"]:
+            notice(f"replicas are still moving in {moving} of the groups: see `quorate status`")
+        elif not plan["steps"]:
             notice("the cluster is balanced: there is nothing to do")
-        return await write_result(common.write, Rows(["step"], [{"step": step} for step in answer["steps"]]))
-    if background:
-        async with changing(common) as client:
-            answer = await administer(client, "rebalance")
-    else:
-        async with changing_slowly(common) as (client, change):
-            answer = await administer(client, "rebalance")
-            change.unfinished = "the cluster is still being balanced; `quorate pause` stops that"
-            await wait_until(client, "slots moved", slots_to_move, _is_even)
-            await move_leaderships(client)
-    return await write_result(common.write, Answer(answer))
+        return await write_result(common.write, Rows(["step"], [{"step": step} for step in plan["steps"]]))
+    unfinished = "the cluster is still being balanced; `quorate pause` stops that"
+    return await run_change(common, "rebalance", [], background=background, unfinished=unfinished, wait=_even)
 
 
-def _is_even(cluster: Cluster) -> bool:
-    changes = ("balancing", "moves", "evening_out_slots", "changing_groups")
-    return not any(cluster[change] for change in changes)
+async def _even(client: Client) -> None:
+    def is_even(now: Cluster) -> bool:
+        return not (now["balancing"] or now["moves"] or now["evening_out_slots"] or now["changing_groups"])
+
+    await wait_until(client, "slots moved", lambda now: now["slots_left"], is_even)
+    await move_leaderships(client)
 
 
 async def pause(*, common: CommonOptions = DEFAULTS) -> int:
@@ -89,5 +86,5 @@ async def resume(*, common: CommonOptions = DEFAULTS) -> int:
 
 async def _set_paused(common: CommonOptions, paused: bool) -> int:
     async with changing(common) as client:
-        answer: dict[str, Any] = await administer(client, "pause", paused)
+        answer = await administer(client, "pause", paused)
     return await write_result(common.write, Answer(answer))

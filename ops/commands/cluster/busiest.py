@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Final
 
 import trio
@@ -10,10 +10,11 @@ import trio
 from quorate.ops.cli.arguments import Positive
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, reading
 from quorate.ops.cli.exits import DONE
-from quorate.ops.cli.output import Column, write_rows
+from quorate.ops.cli.output import Column, Row, write_rows
 from quorate.ops.cli.values import show_rate
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import Busiest, BusyPrimitive, BusySession
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import add_names, clients_of
 
@@ -34,12 +35,13 @@ async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) 
     ids = SessionIds()
     async with reading(common) as client:
         answers = await _ask_nodes(client)
-        primitives, keys = _most(answers, "primitives", limit), _most(answers, "keys", limit)
+        primitives: list[BusyPrimitive] = _most([one["primitives"] for one in answers], limit)
+        keys: list[BusyPrimitive] = _most([one["keys"] for one in answers], limit)
         await add_names(client, [*primitives, *keys])
-        sessions = _most(answers, "sessions", limit)
-        ids.shorten_all(sessions, "session")
+        sessions: list[BusySession] = _most([one["sessions"] for one in answers], limit)
+        ids.shorten_all(sessions)
         clients = await clients_of(client, ids, [one["session"] for one in sessions])
-    rows = [
+    rows: list[Row] = [
         *(_of_primitive("primitive", one) for one in primitives),
         *(_of_primitive("key", one) for one in keys),
         *({"what": "client", **one, **clients.get(one["session"], {"name": None})} for one in sessions),
@@ -50,9 +52,9 @@ async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) 
     return DONE
 
 
-async def _ask_nodes(client: Client) -> list[Mapping[str, Any]]:
+async def _ask_nodes(client: Client) -> list[Busiest]:
     """The answer of each node. Raises the error of one if none answers."""
-    answers: list[Mapping[str, Any]] = []
+    answers: list[Busiest] = []
     errors: list[QuorateError] = []
 
     async def ask(node: int) -> None:
@@ -69,18 +71,18 @@ async def _ask_nodes(client: Client) -> list[Mapping[str, Any]]:
     return answers
 
 
-def _most(answers: Iterable[Mapping[str, Any]], part: str, limit: int) -> list[dict[str, Any]]:
-    """The busiest rows of a part, each added up over the nodes."""
+def _most(by_node: Iterable[Iterable[Row]], limit: int) -> list[Any]:
+    """The busiest rows, each added up over the nodes."""
     found: dict[str, dict[str, Any]] = {}
-    for one in (row for answer in answers for row in answer[part]):
+    for one in (row for rows in by_node for row in rows):
         what = repr([one.get(field) for field in ("id", "key", "session")])
-        known = found.setdefault(what, {**one, "calls_s": 0.0})
-        known["calls_s"] = round(known["calls_s"] + one["calls_s"], 1)
-        known["name"] = known.get("name") or one.get("name")
+        total = found.setdefault(what, {**one, "calls_s": 0.0})
+        total["calls_s"] = round(total["calls_s"] + one["calls_s"], 1)
+        total["name"] = total.get("name") or one.get("name")
     return sorted(found.values(), key=lambda one: -one["calls_s"])[:limit]
 
 
-def _of_primitive(what: str, one: Mapping[str, Any]) -> dict[str, Any]:
+def _of_primitive(what: str, one: BusyPrimitive) -> Row:
     namespace, name = one["name"] or (None, None)
     return {
         "what": what, "calls_s": one["calls_s"], "name": name, "type": one["type"], "key": one["key"] or None,
@@ -88,7 +90,7 @@ def _of_primitive(what: str, one: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _more(row: Mapping[str, Any]) -> str:
+def _more(row: Row) -> str:
     """The rest of a row, for people."""
     if row["what"] == "client":
         user = f", user {row['user']}" if row.get("user") else ""

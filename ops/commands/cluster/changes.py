@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Final
 
 import trio
 
-from quorate.ops.cli.common import CommonOptions, waiting
+from quorate.ops.cli.common import CommonOptions, administer, changing, waiting
 from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, leaf, notice, one_line
+from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.progress import Progress
 from quorate.primitives.errors import Overloaded, QuorateError, Unavailable
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import Cluster
 
 _LOOK_S: Final = 0.5
 UNFINISHED_MOVES: Final = "slots are still on their way; `quorate slot map` shows where they are"
-Cluster = Mapping[str, Any]
-"""The cluster, as the leader of group 0 describes it."""
 
 
 class Change:
@@ -57,7 +57,7 @@ async def wait_until(
     with Progress(what, total, guesses=False) as progress:
         while True:
             try:
-                cluster = await client.admin("cluster")
+                cluster: Cluster = await client.admin("cluster")
             except (Unavailable, Overloaded) as error:  # Group 0 elects a leader, or the node has just left.
                 progress.doing(str(error))
             else:
@@ -70,15 +70,26 @@ async def wait_until(
 
 
 async def until_slots_rest(client: Client) -> None:
-    """Waits until no slots are on their way, and no group is to be removed."""
-    await wait_until(client, "slots moved", slots_to_move, _slots_rest)
-
-
-def slots_to_move(cluster: Cluster) -> int:
-    """How many slots are yet to move."""
-    left: int = cluster["slots_left"]
-    return left
+    """Waits until no slots are moving, and no group is to be removed."""
+    await wait_until(client, "slots moved", lambda cluster: cluster["slots_left"], _slots_rest)
 
 
 def _slots_rest(cluster: Cluster) -> bool:
     return not (cluster["moves"] or cluster["evening_out_slots"] or cluster["emptied_groups"])
+
+
+async def run_change(
+    common: CommonOptions, operation: str, arguments: Sequence[int], *, background: bool,
+    unfinished: str = UNFINISHED_MOVES, wait: Callable[[Client], Awaitable[None]] = until_slots_rest,
+) -> int:
+    """Begins a change, waits for its end unless ``background``, and prints the cluster's answer. Says
+    ``unfinished`` if the command ends before the change does."""
+    if background:
+        async with changing(common) as client:
+            answer = await administer(client, operation, *arguments)
+    else:
+        async with changing_slowly(common) as (client, change):
+            answer = await administer(client, operation, *arguments)
+            change.unfinished = unfinished
+            await wait(client)
+    return await write_result(common.write, Answer(answer))

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final, TypedDict
 
 import trio
 
 from quorate.ops.cli.output import Column, Row
 from quorate.ops.cli.tables import printable
-from quorate.ops.cli.values import show_seconds
+from quorate.ops.commands.cluster.columns import milliseconds
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import ClaimedPartition, JournalPage, NodeObservation, SessionClient
+from quorate.router.wire.status import Node, NodeStatus
 from quorate.shards.frontends.monitoring.dashboard.health import longest_part
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
@@ -33,8 +35,48 @@ _TITLES: Final = {
 _WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
 
 
-def _ms(value: Any) -> str:
-    return show_seconds(value / 1000)
+class Problem(TypedDict):
+    """A ``Reason``, as ``-w json`` prints it."""
+
+    weight: str
+    text: str
+    more: str
+
+
+class GroupSummary(TypedDict):
+    """The number of groups, and the groups in trouble. ``docs/cli.md`` explains them under ``led``."""
+
+    groups: int
+    leaderless: list[int]
+    incomplete: list[int]
+    fragile: list[int]
+    unproven: list[int]
+
+
+class Contention(TypedDict):
+    """The sessions that hold a primitive or one of its keys, and those that wait for it."""
+
+    type: str
+    namespace: str
+    name: str
+    key: str | None
+    holders: list[Row]
+    waiting: list[Row]
+
+
+class Verdict(TypedDict, total=False):
+    """The keys that ``status`` and ``top`` compute from the answers of all nodes. Either all are present, or
+    none."""
+
+    health: list[Problem]
+    running: list[int]
+    led: GroupSummary
+    waiting: list[Contention]
+    slow: list[Row]
+
+
+class JudgedStatus(NodeStatus, Verdict):
+    """A node's status with the verdict on its cluster."""
 
 
 def _clock(seconds: float) -> str:
@@ -52,7 +94,7 @@ WAITING: Final = (
 )
 SLOW: Final = (
     Column("at", _clock, "time"), Column("operation", title="slow call"), Column("calls"),
-    Column("total_ms", _ms, "took"), Column("where", title="mostly in"), "group", "node",
+    Column("total_ms", milliseconds, "took"), Column("where", title="mostly in"), "group", "node",
 )
 _PARTS: Final = {
     "queue_ms": "queue", "sync_ms": "the leader's disk", "replication_ms": "network, other disks",
@@ -60,9 +102,7 @@ _PARTS: Final = {
 }
 _PARTS_ON_DATABASE: Final = {**_PARTS, "sync_ms": "the database", "replication_ms": "the database"}
 
-
-_NO_JOURNAL: Final = {"seconds": (), "events": (), "slow": ()}
-Ask = Callable[[Sequence[Row]], Awaitable[Mapping[int, Row]]]
+Ask = Callable[[Sequence[Node]], Awaitable[Mapping[int, NodeStatus]]]
 """Asks nodes for their status over connections of their own."""
 
 
@@ -76,12 +116,11 @@ class Condition:
         self._client: Final = client
         self._ask_directly: Final = ask_directly
         self._ids: Final = SessionIds()
-        self._observer: Final = Observer(self._ids.shorten_all)
+        self._observer: Final = Observer(self._ids)
         self._overview: Overview | None = None
 
-    async def ask(self, status: Mapping[str, Any], limit_s: float) -> dict[str, Any] | None:
-        """``health``, ``running``, ``led``, ``waiting`` and ``slow``, as ``quorate status -w json`` prints
-        them. ``status``: a node's status. None if that node answers nothing else."""
+    async def ask(self, status: NodeStatus, limit_s: float) -> Verdict:
+        """Asks all nodes that ``status`` lists. The verdict is empty if its own node does not answer."""
         nodes = status["nodes"]
         connected = [node["node"] for node in nodes if node["connected"]]
         observed = await self._observer.look(self._client, connected, limit_s)
@@ -89,26 +128,26 @@ class Condition:
         if silent := [node for node in nodes if node["node"] not in observed.answers]:
             answers = {
                 node: _as_answer(one) for node, one in (await self._ask_directly(silent)).items()
-                if one.get("cluster") == status.get("cluster")  # Otherwise it has lost its directory.
+                if one["cluster"] == status["cluster"]  # Otherwise it has lost its directory.
             }
             observed = observed._replace(answers={**answers, **observed.answers})
             connected = sorted({*connected, *answers})
         if status["node"] not in observed.answers:
-            return None
+            return {}
         # The exit code follows the status, so the verdict must, too.
         observed.answers[status["node"]]["status"]["ready"] = status["ready"]
         if self._overview is None:
             names = {node["node"]: node["name"] for node in nodes}
             self._overview = Overview(names.get(status["node"], ""))
-        sections = self._overview.take(time.time(), nodes, connected, *observed)
-        sessions = {claim["session"] for one in sections["contended"] for claim in one["claims"]}
-        clients: Mapping[str, Any] = {}
+        sections = self._overview.take(time.time(), nodes, connected, observed)
+        sessions = {claim["session"] for one in observed.contended for claim in one["claims"]}
+        clients: Mapping[str, SessionClient] = {}
         with trio.move_on_after(limit_s):
             clients = await clients_of(self._client, self._ids, sessions)
         parts = _PARTS_ON_DATABASE if "database" in status else _PARTS
         return {
             "health": [
-                {name: reason[name] for name in ("weight", "text", "more")} for reason in sections["health"]
+                {"weight": one.weight, "text": one.text, "more": one.more} for one in self._overview.health
             ],
             "running": connected,
             "led": {
@@ -117,7 +156,7 @@ class Condition:
                 "incomplete": list(self._overview.incomplete), "fragile": _fragile(nodes, observed.replicas),
                 "unproven": self._overview.progress.unproven,
             },
-            "waiting": [row for one in sections["contended"] for row in _by_key(one, clients)],
+            "waiting": [row for one in observed.contended for row in _by_key(one, clients)],
             "slow": [
                 {**call, "where": parts[longest_part(call)]}
                 for call in list(sections["slow"].values())[-SLOW_MAX:]
@@ -125,7 +164,7 @@ class Condition:
         }
 
 
-def _fragile(nodes: Sequence[Row], replicas: Mapping[int, Sequence[int]]) -> list[int]:
+def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
     """The groups on so few computers that they need each of them."""
     computers = {node["node"]: computer_of(node["name"]) for node in nodes}
     return [
@@ -134,26 +173,28 @@ def _fragile(nodes: Sequence[Row], replicas: Mapping[int, Sequence[int]]) -> lis
     ]
 
 
-def _as_answer(status: Mapping[str, Any]) -> dict[str, Any]:
+def _as_answer(status: NodeStatus) -> NodeObservation:
     """What a status tells of a node that did not answer through another. A snapshot may fill their link."""
     receiving = [
-        one["group"] for one in status["groups"] if any("from" in sent for sent in one.get("snapshots", ()))
+        one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])
     ]
     problems = [["replicas", f"catching up in group {group}"] for group in receiving]
-    return {"status": status, "waiting": (), "journal": _NO_JOURNAL, "problems": problems}
+    journal: JournalPage = {"last": 0, "seconds": [], "events": [], "slow": []}
+    return {"status": status, "waiting": [], "journal": journal, "problems": problems}
 
 
-def _by_key(one: Mapping[str, Any], clients: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list[Contention]:
     """A row for each lock of a map's keys, or a single one, if sessions wait for it."""
-    keys: dict[str, dict[str, list[dict[str, Any]]]] = {}
-    for claim in one["claims"]:
-        client = {"session": claim["session"], "what": claim["what"], **clients.get(claim["session"], {})}
-        lines = keys.setdefault(claim["key"], {"holders": [], "waiting": []})
-        lines["waiting" if claim["waits"] else "holders"].append(client)
     namespace, name = one["name"] or ("", "")
-    for key, lines in keys.items():
-        if lines["waiting"]:
-            yield {"type": one["type"], "namespace": namespace, "name": name, "key": key or None, **lines}
+    rows: dict[str, Contention] = {}
+    for claim in one["claims"]:
+        row = rows.setdefault(claim["key"], {
+            "type": one["type"], "namespace": namespace, "name": name, "key": claim["key"] or None,
+            "holders": [], "waiting": [],
+        })
+        client = {"session": claim["session"], "what": claim["what"], **clients.get(claim["session"], {})}
+        row["waiting" if claim["waits"] else "holders"].append(client)
+    return [row for row in rows.values() if row["waiting"]]
 
 
 def who(claim: Row) -> str:
@@ -161,22 +202,22 @@ def who(claim: Row) -> str:
     return claim.get("name") or claim.get("host") or "disconnected"
 
 
-def _worst(status: Mapping[str, Any]) -> str:
+def _worst(status: Verdict) -> str:
     reasons = status["health"]
     return reasons[0]["weight"] if reasons else "good"
 
 
-def running(status: Mapping[str, Any]) -> list[Row]:
+def running(status: JudgedStatus) -> list[Node]:
     """The nodes that are up, also behind a broken link."""
     return [one for one in status["nodes"] if one["connected"] or one["node"] in status.get("running", ())]
 
 
-def word(status: Mapping[str, Any]) -> str:
+def word(status: Verdict) -> str:
     """Is it healthy? In a word or two."""
     return _WORDS[_worst(status)]
 
 
-def title(status: Mapping[str, Any]) -> str:
+def title(status: JudgedStatus) -> str:
     """The same in a sentence, for a status."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = running(status), groups - len(status["led"]["leaderless"])
@@ -191,12 +232,12 @@ def title(status: Mapping[str, Any]) -> str:
     return f"{_TITLES[_worst(status)]}: {members}, {led} of {groups} groups with a leader."
 
 
-def reasons(status: Mapping[str, Any]) -> list[str]:
+def reasons(status: Verdict) -> list[str]:
     """A line for each reason, the worst first."""
     return [printable(f"- {reason['text']} {reason['more']}".rstrip()) for reason in status["health"]]
 
 
-def waiting_line(row: Row) -> str:
+def waiting_line(row: Contention) -> str:
     """Who waits for whom, in a line."""
     key = "" if row["key"] is None else f", key {_short(row['key'])}"
     name = _short(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
@@ -214,6 +255,6 @@ def slow_line(row: Row) -> str:
     """A slow call, in a line."""
     calls = f" ({row['calls']} calls)" if row["calls"] > 1 else ""
     return (
-        f"{_clock(row['at'])} {row['operation']}{calls} took {_ms(row['total_ms'])}, mostly in "
+        f"{_clock(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, mostly in "
         f"{row['where']}; group {row['group']}, led by {row['node']}"
     )

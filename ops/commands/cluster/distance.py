@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 from quorate.ops.cli.arguments import Flag, Seconds
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
@@ -11,11 +11,12 @@ from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_seconds
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MIN
+from quorate.router.wire.answers import Cluster, Timeouts
 
-_TIMING: Final = {
-    "election_s": "election timeout", "heartbeat_s": "heartbeat",
-    "session_timeout_min_s": "shortest session timeout",
-}
+_TIMING: Final[tuple[tuple[Literal["election_s", "heartbeat_s", "session_timeout_min_s"], str], ...]] = (
+    ("election_s", "election timeout"), ("heartbeat_s", "heartbeat"),
+    ("session_timeout_min_s", "shortest session timeout"),
+)
 _OLDER: Final = "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
 
 
@@ -38,7 +39,7 @@ async def timing(
     """
     if election is None and heartbeat is None:
         async with reading(common) as client:
-            found = await administer(client, "cluster")
+            found: Timeouts = await administer(client, "cluster")
     else:
         wanted = [-1 if one is None else round(min(one, 1e9) * 1000) for one in (election, heartbeat)]
         async with changing(common) as client:
@@ -51,8 +52,8 @@ async def timing(
             f"{show_seconds(found['session_timeout_min_s'])} (the default is 10s), or a silent node can cost "
             "them their locks"
         )
-    text = ", ".join(f"{words} {show_seconds(found[name])}" for name, words in _TIMING.items())
-    return await write_result(common.write, Answer({name: found[name] for name in _TIMING}, text))
+    text = ", ".join(f"{words} {show_seconds(found[name])}" for name, words in _TIMING)
+    return await write_result(common.write, Answer({name: found[name] for name, _ in _TIMING}, text))
 
 
 async def leader_zone(
@@ -74,7 +75,7 @@ async def leader_zone(
         raise UsageError("name a zone, or use --clear to prefer none")
     if zone is None and not clear:
         async with reading(common) as client:
-            found = await administer(client, "cluster")
+            found: Cluster = await administer(client, "cluster")
     else:
         async with changing(common) as client:
             found = await administer(client, "leader-zone", zone or "")

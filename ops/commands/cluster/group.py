@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -12,12 +12,16 @@ from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageEr
 from quorate.ops.cli.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.commands.cluster.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
+from quorate.ops.commands.cluster.changes import (
+    UNFINISHED_MOVES,
+    run_change,
+)
 from quorate.ops.commands.cluster.slot import node_name, replicas_of
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.router.shardmap import ShardMap
-from quorate.shards.engine.admin.processes import REFUSALS
+from quorate.router.wire.answers import GroupReport
+from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
@@ -33,6 +37,7 @@ _FIRST: Final = (
 )
 _HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
 """Fields of a group that its table of replicas shows instead."""
+_CREATED: Final = f"{UNFINISHED_MOVES}; the same command again would create further groups"
 
 
 @app.command
@@ -67,7 +72,7 @@ async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
     async with reading(common) as client:
         shard_map = await client.shard_map()
         _check_group(shard_map, group)
-        report = await administer(client, "group", group)
+        report: GroupReport = await administer(client, "group", group)
     replicas = [
         {
             "replica": one["replica"], "node": node_name(shard_map, one["node"]), "match": one["match"],
@@ -76,8 +81,9 @@ async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
         }
         for one in report["replicas"]
     ]
-    roles = [role for role in ("leader", "sequencer") if role in report]
-    record = report | {role: node_name(shard_map, report[role]) for role in roles}
+    record: dict[str, Any] = {**report, "leader": node_name(shard_map, report["leader"])}
+    if "sequencer" in report:
+        record["sequencer"] = node_name(shard_map, report["sequencer"])
     if common.write in ("json", "jsonl"):
         return await write_result(common.write, Answer({**record, "replicas": replicas}))
     names = [*_FIRST, *(name for name in sorted(record) if name not in (*_FIRST, *_HIDDEN))]
@@ -110,7 +116,7 @@ async def move_leader(group: Whole, node: NodeName, /, *, common: CommonOptions 
         shard_map = await client.shard_map()
         _check_group(shard_map, group)
         if len(shard_map.nodes) == 1 and "database" in await client.status():
-            raise Failure(REFUSALS["group-transfer"])
+            raise Failure(DATABASE_REFUSALS["group-transfer"])
         wanted = _node(shard_map, group, node)
         moved = await move_leadership(client, partial(administer, client), group, wanted)
         preferred = shard_map.groups[GroupId(group)].replicas[0][1]
@@ -134,7 +140,7 @@ async def add(count: Positive = 1, /, *, background: Flag = False, common: Commo
     background
         Do not wait until the slots have moved.
     """
-    return await _change(common, background, "group-add", [count])
+    return await run_change(common, "group-add", [count], background=background, unfinished=_CREATED)
 
 
 @app.command
@@ -150,7 +156,7 @@ async def remove(*groups: Whole, background: Flag = False, common: CommonOptions
     """
     if not groups:
         raise UsageError("which group? Name at least one")
-    return await _change(common, background, "group-remove", [-1, *groups])
+    return await run_change(common, "group-remove", [-1, *groups], background=background)
 
 
 @app.command
@@ -168,7 +174,7 @@ async def merge(
     background
         Do not wait until the group is gone.
     """
-    return await _change(common, background, "group-remove", [into, group])
+    return await run_change(common, "group-remove", [into, group], background=background)
 
 
 @app.command
@@ -182,22 +188,7 @@ async def split(group: Whole, /, *, background: Flag = False, common: CommonOpti
     background
         Do not wait until the slots have moved.
     """
-    return await _change(common, background, "group-split", [group])
-
-
-async def _change(common: CommonOptions, background: bool, operation: str, arguments: list[Any]) -> int:
-    """Begins a change of groups, and waits until no slots are on their way."""
-    if background:
-        async with changing(common) as client:
-            answer = await administer(client, operation, *arguments)
-    else:
-        async with changing_slowly(common) as (client, change):
-            answer = await administer(client, operation, *arguments)
-            change.unfinished = UNFINISHED_MOVES
-            if operation in ("group-add", "group-split"):
-                change.unfinished += "; the same command again would create further groups"
-            await until_slots_rest(client)
-    return await write_result(common.write, Answer(answer))
+    return await run_change(common, "group-split", [group], background=background, unfinished=_CREATED)
 
 
 def _check_group(shard_map: ShardMap, group: int) -> None:
@@ -205,9 +196,9 @@ def _check_group(shard_map: ShardMap, group: int) -> None:
         raise Failure(f"there is no group {group}; `quorate group ls` lists them", NOT_FOUND)
 
 
-def _node(shard_map: ShardMap, group: Any, text: str) -> int:
+def _node(shard_map: ShardMap, group: int, text: str) -> int:
     """The id of a node, from its name or number. Raises Failure unless it has a replica of the group."""
-    for _, node in shard_map.groups[group].replicas:
+    for _, node in shard_map.groups[GroupId(group)].replicas:
         if text in (node_name(shard_map, node), str(node)):
             return node
     names = ", ".join(str(name) for name in replicas_of(shard_map, group))
@@ -225,7 +216,7 @@ def _unanswered(rows: Sequence[Row]) -> list[str]:
     return [str(row["group"]) for row in rows if "error" in row]
 
 
-def _row(shard_map: ShardMap, report: Mapping[str, Any]) -> Row:
+def _row(shard_map: ShardMap, report: GroupReport) -> Row:
     """A row of ``group ls``; without an answer of the leader, it has nulls."""
     return {
         **report,

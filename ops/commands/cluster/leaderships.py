@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from quorate.ops.cli.progress import Progress
+from quorate.ops.commands.cluster.survey import status_of
 from quorate.primitives.errors import OutcomeUnknown, Overloaded, ProtocolError, Unavailable
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import NodeObservation
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import Observer, is_unfit
 
@@ -26,27 +28,25 @@ MOVED_AT_ONCE: Final = 16
 
 async def move_leaderships(client: Client) -> None:
     """Returns when every group is led by its preferred node, if that can lead, or the balancer is paused."""
-    observer, total = Observer(SessionIds().shorten_all), 0
+    observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
-            nodes = [node["node"] for node in (await client.status())["nodes"] if node["connected"]]
+            nodes = [node["node"] for node in (await status_of(client))["nodes"] if node["connected"]]
             answers, cluster, _, replicas = await observer.look(client, nodes, ANSWER_S)
             if cluster is not None:
-                strays = {} if cluster["paused"] else _strays(answers, replicas)
-                total = max(total, len(strays))
-                progress.reached(total - len(strays), total)
-                if not strays:
+                moves = {} if cluster["paused"] else _to_move(answers, replicas)
+                total = max(total, len(moves))
+                progress.reached(total - len(moves), total)
+                if not moves:
                     return
-                for group, node in list(strays.items())[:MOVED_AT_ONCE]:
+                for group, node in list(moves.items())[:MOVED_AT_ONCE]:
                     # The group may be between two leaders, or changing. The next look shows the outcome.
                     with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
                         await client.admin("group-transfer", group, node)
             await trio.sleep(LOOK_S)
 
 
-def _strays(
-    answers: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]]
-) -> dict[int, int]:
+def _to_move(answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]]) -> dict[int, int]:
     """The data groups that their preferred nodes could lead but do not, with those nodes."""
     found = {}
     statuses = [answer["status"] for answer in answers.values()]

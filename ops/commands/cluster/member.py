@@ -8,24 +8,26 @@ import socket
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from quorate.ops.cli.arguments import Flag, NodeName, Seconds
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, notice
-from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
+from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
-from quorate.ops.commands.cluster.processes import PROCESSES, process_rows
+from quorate.ops.commands.cluster.columns import PROCESSES, process_rows
 from quorate.ops.nodes.config import Address, check_node_name
 from quorate.ops.nodes.hosts import host_of
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
+from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
-from quorate.shards.engine.admin.processes import REFUSALS
+from quorate.router.wire.answers import Cluster, ClusterMember, MemberChange
+from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.replica.system.hosts import computer_of, suffix_of
 from quorate.shards.replica.system.node_labels import set_by_users
@@ -56,7 +58,7 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     A node is active, spare, leaving or lost. On a database, list the processes with their roles.
     """
     async with reading(common) as client:
-        cluster = await administer(client, "cluster")
+        cluster: Cluster = await administer(client, "cluster")
     if "database" in cluster:
         write_rows(common.write, PROCESSES, process_rows(cluster["database"]))
     else:
@@ -110,14 +112,14 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
     ``taken``: the addresses of the other nodes, first those for clients and then those for nodes."""
     client, peer = taken[0].port, taken[len(taken) // 2].port
     is_local = Address(host, client).loopback
-    here = {one.port for one in taken if one.host == host or (one.loopback and is_local)}
-    if here:  # Nodes on one computer need ports of their own.
-        client, peer = max(here) + 1, max(here) + 2
+    used = {one.port for one in taken if one.host == host or (one.loopback and is_local)}
+    if used:  # Nodes on one computer need ports of their own.
+        client, peer = max(used) + 1, max(used) + 2
     while True:
         if max(client, peer) > _PORT_MAX:
             client, peer = _PORT_MIN, _PORT_MIN + 1
         found = Address(host, client), Address(host, peer)
-        if here.isdisjoint((client, peer)) and all(map(_is_free, found)):
+        if used.isdisjoint((client, peer)) and all(map(_is_free, found)):
             return found
         client, peer = client + 2, peer + 2
 
@@ -153,7 +155,7 @@ def _certificate(own: Tls, name: str, host: str) -> list[str]:
     ]
 
 
-def _joining(common: CommonOptions, nodes: Sequence[Row], name: str, client: str, peer: str) -> str:
+def _joining(common: CommonOptions, nodes: Sequence[ClusterMember], name: str, client: str, peer: str) -> str:
     """The command that starts a new node of the cluster."""
     credentials, host = common.credentials(), split_address(client)[0]
     tls = [] if credentials is None else _certificate(credentials.files, name, host)
@@ -239,7 +241,8 @@ async def replace(
         found = _find(cluster, old)
         successor = None if new is None else _find(cluster, new)
         to = 0 if successor is None else successor["node"]
-        answer = await administer(client, "member-replace", found["node"], to, *[True] * accept_loss)
+        arguments = [found["node"], to, *[True] * accept_loss]
+        answer: MemberChange = await administer(client, "member-replace", *arguments)
         change.unfinished = f"the replicas of {found['name']} are still on their way to other nodes"
         stuck = answer.pop("without_quorum", ())  # Nodes of older releases do not send it.
         if stuck:
@@ -292,15 +295,15 @@ async def spare_after(duration: Seconds | None = None, /, *, common: CommonOptio
     return await write_result(common.write, Answer({"spare_after_s": seconds}, show_seconds(seconds)))
 
 
-async def _raft_cluster(client: Any, operation: str) -> Mapping[str, Any]:
+async def _raft_cluster(client: Client, operation: str) -> Cluster:
     """Describes the cluster. Raises Failure if a database keeps its data, so ``operation`` does not apply."""
-    cluster: Mapping[str, Any] = await administer(client, "cluster")
+    cluster: Cluster = await administer(client, "cluster")
     if "database" in cluster:
-        raise Failure(REFUSALS[operation])
+        raise Failure(DATABASE_REFUSALS[operation])
     return cluster
 
 
-def _warn(cluster: Mapping[str, Any], leaving: int, arriving: int = 0) -> None:
+def _warn(cluster: Cluster, leaving: int, arriving: int = 0) -> None:
     """Warns on standard error if the cluster survives fewer failures without a node."""
     nodes = [node for node in cluster["nodes"] if computer_of(node["name"]) == node["name"]]
     if all(node["node"] != leaving for node in nodes):
@@ -317,9 +320,9 @@ def _warn(cluster: Mapping[str, Any], leaving: int, arriving: int = 0) -> None:
         notice(f"without {name}, the cluster stops if it loses another node; {_ADD}")
 
 
-def _find(cluster: Mapping[str, Any], text: str) -> Row:
+def _find(cluster: Cluster, text: str) -> ClusterMember:
     """The node with this name, or else this number. Raises Failure if there is none."""
-    nodes: Sequence[Row] = cluster["nodes"]
+    nodes = cluster["nodes"]
     for field in ("name", "node"):
         for node in nodes:
             if str(node[field]) == text:
@@ -328,17 +331,17 @@ def _find(cluster: Mapping[str, Any], text: str) -> Row:
     raise Failure(f"there is no node {text}; the nodes are {names}", NOT_FOUND)
 
 
-def _with_processes(cluster: Mapping[str, Any], first: Row) -> set[int]:
+def _with_processes(cluster: Cluster, first: ClusterMember) -> set[int]:
     """The number of a node, and those of the other processes of its ``serve``."""
     others = {one["node"] for one in cluster["nodes"] if computer_of(one["name"]) == first["name"]}
     return others | {first["node"]}
 
 
-async def _until_gone(client: Any, nodes: set[int]) -> None:
-    def left(cluster: Mapping[str, Any]) -> int:
+async def _until_gone(client: Client, nodes: set[int]) -> None:
+    def left(cluster: Cluster) -> int:
         return sum(one["replicas"] for one in cluster["nodes"] if one["node"] in nodes)
 
-    def is_gone(cluster: Mapping[str, Any]) -> bool:
+    def is_gone(cluster: Cluster) -> bool:
         return all(one["node"] not in nodes for one in cluster["nodes"])
 
     await wait_until(client, "replicas moved", left, is_gone)

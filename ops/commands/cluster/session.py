@@ -4,31 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import SessionId, Whole
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, Format, Row, write_result, write_rows
 from quorate.ops.cli.program import App
-from quorate.ops.cli.values import show_seconds
+from quorate.ops.commands.cluster.columns import milliseconds
 from quorate.router.client.client import Client
 from quorate.shards.frontends.monitoring.sessions import merged, registrations
 
 app: Final = App("session", help="Sessions of clients, and the locks and leases that they hold.")
 
 _ID_LENGTH: Final = 32
-
-
-def _ms(value: Any) -> str:
-    return show_seconds(value / 1000)
-
-
-def _count(value: Any) -> str:
-    return str(len(value))
-
-
-_TIMES: Final = (Column("timeout_ms", _ms, "timeout"), Column("heard_ms_ago", _ms, "heard"), Column("ending"))
+_TIMES: Final = (
+    Column("timeout_ms", milliseconds, "timeout"), Column("heard_ms_ago", milliseconds, "heard"),
+    Column("ending"),
+)
 _HOLDINGS: Final = (Column("held", title="holds"), Column("waiting", title="waits"))
 _PARTS: Final = ("group", "id", "number", "timeout_ms", "heard_ms_ago", "ending", "holdings", "waiting")
 
@@ -53,7 +46,7 @@ async def ls(*, group: Whole | None = None, common: CommonOptions = DEFAULTS) ->
     """
     async with reading(common) as client:
         sessions = merged([one async for one in registrations(client, partial(administer, client), group)])
-    _write(common.write, sessions, ("id", Column("groups", _count)))
+    _write(common.write, sessions, ("id", Column("groups", lambda groups: str(len(groups)))))
     return DONE
 
 

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import Flag, KeyKind, PrimitiveName, Ranges, Whole
-from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming, administer, changing, reading
+from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND
-from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
+from quorate.ops.cli.output import Column, Row, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import parse_key
-from quorate.ops.commands.cluster.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
+from quorate.ops.commands.cluster.changes import (
+    run_change,
+)
 from quorate.primitives.wire.codec import Key, encode_key
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_name
+from quorate.router.wire.answers import PrimitiveDescription
 
 app: Final = App("slot", help="Slots: find the group and node of a name or key, move slots.")
 
@@ -65,7 +68,7 @@ async def locate(
     name = common.full_name(name)
     wanted = None if key is None else parse_key(key, key_as)
     async with reading(common) as client:
-        info = await client.admin("primitive-info", name)
+        info: PrimitiveDescription | None = await client.admin("primitive-info", name)
         shard_map = await client.shard_map()
         if info is None:
             places = [place_of_name(shard_map, client.namespace, name)]
@@ -91,18 +94,10 @@ async def move(
         Do not wait until the slots have moved.
     """
     bounds = [bound for first_and_last in slots for bound in first_and_last]
-    if background:
-        async with changing(common) as client:
-            answer = await administer(client, "slot-move", group, *bounds)
-    else:
-        async with changing_slowly(common) as (client, change):
-            answer = await administer(client, "slot-move", group, *bounds)
-            change.unfinished = UNFINISHED_MOVES
-            await until_slots_rest(client)
-    return await write_result(common.write, Answer(answer))
+    return await run_change(common, "slot-move", [group, *bounds], background=background)
 
 
-def group_row(shard_map: ShardMap, group: Any) -> Row:
+def group_row(shard_map: ShardMap, group: GroupId) -> Row:
     """A row of ``slot map``, from the shard map."""
     return {
         "group": group,
@@ -123,15 +118,17 @@ def _runs(shard_map: ShardMap) -> list[Row]:
     return rows
 
 
-def node_name(shard_map: ShardMap, node: Any) -> str | None:
+def node_name(shard_map: ShardMap, node: int | None) -> str | None:
     """A node's name, or its number if the map does not have it; None for None."""
-    info = shard_map.nodes.get(node)
-    return None if node is None else str(node) if info is None else info.name
+    if node is None:
+        return None
+    info = shard_map.nodes.get(NodeId(node))
+    return str(node) if info is None else info.name
 
 
-def replicas_of(shard_map: ShardMap, group: Any) -> list[str | None]:
+def replicas_of(shard_map: ShardMap, group: int) -> list[str | None]:
     """The names of a group's nodes."""
-    return [node_name(shard_map, node) for _, node in shard_map.groups[group].replicas]
+    return [node_name(shard_map, node) for _, node in shard_map.groups[GroupId(group)].replicas]
 
 
 def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
@@ -148,9 +145,8 @@ def place_of_name(shard_map: ShardMap, namespace: str, name: str) -> Row:
     return _place(shard_map, slot_of_name(shard_map.salt, namespace, name), None)
 
 
-def places_of(shard_map: ShardMap, info: Mapping[str, Any], key: Key | None = None) -> list[Row]:
-    """The places of a primitive's partitions, or only of the one that holds ``key``. ``info`` is its
-    description from the cluster."""
+def places_of(shard_map: ShardMap, info: PrimitiveDescription, key: Key | None = None) -> list[Row]:
+    """The places of a primitive's partitions, or only of the one that holds ``key``."""
     partitions = info["partitions"]
     if key is not None and not info["pinned"]:
         at = partition_of_key(shard_map.salt, encode_key(key), len(partitions))

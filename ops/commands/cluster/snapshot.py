@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import math
-import time
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import trio
 
@@ -13,12 +11,16 @@ from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.cli.arguments import Destination, Directory, Positive, Target
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, waiting
 from quorate.ops.cli.exits import Failure, UsageError, notice
-from quorate.ops.cli.output import Answer, Format, write_result
+from quorate.ops.cli.output import Answer, Format, Row, write_result
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.progress import Progress
+from quorate.ops.commands.cluster.columns import moment
 from quorate.ops.nodes.config import GROUPS_MAX, OrderingName, check_node_name
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
+
+if TYPE_CHECKING:
+    from quorate.ops.backups.restoring import Summary
 
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
 
@@ -156,7 +158,7 @@ def restore(
     )
     if restored.tokens:
         notice(
-            f"{restored.tokens} tokens are valid as they were at {_moment(summary.time)}: those revoked "
+            f"{restored.tokens} tokens are valid as they were at {moment(summary.time)}: those revoked "
             "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
             "not be valid with `quorate token revoke`; if you have no valid token, "
             f"`quorate access recover {data or 'DIR'}` on the node's computer makes one"
@@ -164,19 +166,15 @@ def restore(
     return 0
 
 
-def _described(found: Any) -> dict[str, Any]:
+def _described(found: Summary) -> Row:
     return {
-        "path": str(found.path), "cluster": found.cluster, "time": _moment(found.time),
+        "path": str(found.path), "cluster": found.cluster, "time": moment(found.time),
         "groups": found.groups, "entries": found.entries, "bytes": found.size,
     }
 
 
-def _line(found: Any) -> str:
+def _line(found: Summary) -> str:
     return (
-        f"{found.path}: cluster {found.cluster}, saved {_moment(found.time)}, {found.groups} groups, "
+        f"{found.path}: cluster {found.cluster}, saved {moment(found.time)}, {found.groups} groups, "
         f"{found.entries} entries, {_sized(found.size)}"
     )
-
-
-def _moment(seconds: float) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(math.floor(seconds)))

@@ -1,12 +1,14 @@
-"""``quorate status``: nodes and groups as one node sees them, and a comparison of replicas."""
+"""``quorate status``: nodes and groups as one node sees them, and a comparison of replicas.
+
+The constants below list the columns of each table. ``router/wire/status.py`` says how to add a value.
+"""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Final, cast
 
 import trio
 
@@ -16,28 +18,39 @@ from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure, notice
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_bytes, show_seconds
-from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, running, title
-from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
+from quorate.ops.commands.cluster.columns import database_tables, moment
+from quorate.ops.commands.cluster.condition import (
+    SLOW,
+    WAITING,
+    Condition,
+    JudgedStatus,
+    reasons,
+    running,
+    title,
+)
 from quorate.ops.commands.cluster.survey import ask_directly
+from quorate.router.wire.status import Hash, Hashes
 from quorate.shards.frontends.monitoring.dashboard.health import CUT
 from quorate.shards.frontends.monitoring.rates import as_processes
 
-
-def _moment(seconds: float | None) -> str:
-    """A time of day, in UTC."""
-    return "-" if seconds is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
-
-
 HASHES_TIMEOUT_S: Final = 600.0
-"""The default time limit with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
+"""The default timeout with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
+CONDITION_S: Final = 2.0
+"""Nodes that take longer to answer count as down."""
+_SPARE_S: Final = 0.1
+"""The command stops waiting for hashes this long before its timeout."""
+NAMED_MAX: Final = 8
+"""Groups or replicas in an error message."""
 
 _NODES: Final = ("node", "name", "client", "peer", Column("connected"))
 _GROUPS: Final = (
     "group", "role", Column("leader"), "term", "commit", "applied", "revision", "sessions", "slots"
 )
 _CLUSTER: Final = ("level", "ordering", Column("spare_after_s", show_seconds, "spare after"))
+"""Top-level keys of the status. For a key that a node does not send, ``Column(key)`` prints a dash."""
+_CLUSTER_ON_DATABASE: Final = ("level",)
 _BACKUP: Final = (
-    "node", Column("began", _moment), Column("ended", _moment), Column("bytes"), Column("written"),
+    "node", Column("began", moment), Column("ended", moment), Column("bytes"), Column("written"),
     Column("path"), Column("error"),
 )
 _USAGE: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
@@ -47,19 +60,17 @@ _PROCESS: Final = (
     Column("cpu_percent", lambda share: "-" if share is None else f"{share:g}%", "cpu"),
     "calls", "slow", "refused", Column("elections_won", title="elections won"),
 )
+"""The format ``table`` prints this in place of ``_USAGE`` and ``_COUNTS``."""
 _REASONS: Final = ("weight", "text", "more")
-_Part = tuple[str, Columns, Sequence[Row]]
-"""A kind of rows, their columns, and the rows."""
-CONDITION_S: Final = 2.0
-"""Nodes that take longer to say how they are count as down."""
-_SPARE_S: Final = 0.1
-"""The command stops waiting for hashes so long before its time limit."""
 _ALARMS: Final = ("group", "machine", "class", "differs")
 _HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
-_OF_HASHES: Final = ("hashes", "hashes_missing", "hashes_left_out")
-"""The fields that ``--hashes`` adds. They stay true when leaders change, and may have taken minutes."""
-NAMED_MAX: Final = 8
-"""Groups or replicas in an error message."""
+
+_Table = tuple[str, Columns, Sequence[Row]]
+"""The kind of the rows, which ``simple`` prints first in each line; the columns; and the rows."""
+
+
+class FullStatus(JudgedStatus, Hashes):
+    """Everything that ``-w json`` prints."""
 
 
 async def status(
@@ -84,13 +95,16 @@ async def status(
     async with within_limit(common, changes=False) as client:
         condition = Condition(client, partial(ask_directly, identity=common.identity(), limit_s=CONDITION_S))
 
-        async def look(*, hashes: bool = False) -> dict[str, Any]:
-            found = await client.status(hashes=hashes)
-            return {**found, **(await condition.ask(found, CONDITION_S) or {})}
+        async def look(*, hashes: bool = False) -> FullStatus:
+            found = cast(FullStatus, await client.status(hashes=hashes))
+            return {**found, **await condition.ask(found, CONDITION_S)}
 
         first = await (_with_hashes(look) if hashes else look())
         status = await after_elections(first, _is_final, look)
-    status |= {name: first[name] for name in _OF_HASHES if name in first}
+    # Hashes stay true when leaders change, and may have taken minutes, so only the first request has them.
+    for key in ("hashes", "hashes_missing", "hashes_left_out"):
+        if key in first:
+            status[key] = first[key]
     compared = compare(status.get("hashes", []))
     write(common.write, status, compared)
     check_equal(compared)
@@ -102,11 +116,11 @@ async def status(
     return DONE
 
 
-async def _with_hashes(look: Callable[..., Awaitable[dict[str, Any]]]) -> dict[str, Any]:
+async def _with_hashes(look: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
     """The status with hashes. If they do not arrive within the time limit, a status without them that was
     taken shortly before: it may show why."""
     limit = trio.current_effective_deadline() - _SPARE_S
-    found: list[dict[str, Any]] = []
+    found: list[FullStatus] = []
 
     async def look_late() -> None:
         await trio.sleep_until(limit - min(2 * CONDITION_S, (limit - trio.current_time()) / 2))
@@ -121,13 +135,12 @@ async def _with_hashes(look: Callable[..., Awaitable[dict[str, Any]]]) -> dict[s
     return found[-1]
 
 
-def _leaderless(status: Mapping[str, Any]) -> Sequence[int]:
+def _leaderless(status: FullStatus) -> Sequence[int]:
     """The groups of the cluster without a leader. The node that answers may have no replica of them."""
-    groups: Sequence[int] = status.get("led", {}).get("leaderless", ())
-    return groups
+    return status["led"]["leaderless"] if "led" in status else ()
 
 
-def _is_final(status: Mapping[str, Any]) -> bool:
+def _is_final(status: FullStatus) -> bool:
     """Whether the command stops asking: all groups have leaders and their replicas follow, or at least half
     of the nodes are down. Its peers take a second to dial a node that has just started, which looks like a
     broken link."""
@@ -141,7 +154,7 @@ def _named(groups: Sequence[int]) -> str:
     return ", ".join(map(str, groups[:NAMED_MAX])) + (" …" if len(groups) > NAMED_MAX else "")
 
 
-def check_leaders(status: Mapping[str, Any]) -> None:
+def check_leaders(status: FullStatus) -> None:
     """Raises Failure if a group has no leader, or the node that answers is not ready."""
     if leaderless := _leaderless(status):
         raise Failure(f"no leader in group {_named(leaderless)}", UNAVAILABLE)
@@ -150,7 +163,7 @@ def check_leaders(status: Mapping[str, Any]) -> None:
         raise Failure(f"node {status['node']} is not ready; {why}: try again, or ask another", UNAVAILABLE)
 
 
-def check_replicas(status: Mapping[str, Any]) -> None:
+def check_replicas(status: FullStatus) -> None:
     """Raises Failure unless every group is as safe from the stop of a computer as the cluster can make it."""
     if "database" in status and not status["database"]["standbys"]:
         raise Failure("no standby could take over at once: start one, or let it catch up", UNAVAILABLE)
@@ -164,12 +177,12 @@ def check_replicas(status: Mapping[str, Any]) -> None:
         notice(f"group {_named(fragile)} has fewer than 3 copies: its calls wait while one is stopped")
 
 
-def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
+def compare(hashes: Sequence[Hash]) -> list[Row]:
     """One row for each group: how many replicas sent a hash, and whether all hashes are equal."""
-    groups: dict[int, list[Row]] = {}
+    groups: dict[int, list[Hash]] = {}
     for one in hashes:
         groups.setdefault(one["group"], []).append(one)
-    rows = []
+    rows: list[Row] = []
     for group, replicas in sorted(groups.items()):
         first = replicas[0]
         equal = all((one["revision"], one["hash"]) == (first["revision"], first["hash"]) for one in replicas)
@@ -187,7 +200,7 @@ def check_equal(compared: Sequence[Row]) -> None:
         raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)
 
 
-def check_complete(status: Mapping[str, Any], limit_s: float) -> None:
+def check_complete(status: FullStatus, limit_s: float) -> None:
     """Raises Failure if the hashes of replicas are missing."""
     if "hashes" not in status:
         down = ", ".join(node["name"] for node in status["nodes"] if not node["connected"])
@@ -203,66 +216,60 @@ def check_complete(status: Mapping[str, Any], limit_s: float) -> None:
         raise Failure(f"the hashes of {left_out} replicas did not fit into the answer", UNAVAILABLE)
 
 
-def write(format: Format, status: Mapping[str, Any], compared: Sequence[Row]) -> None:
+def write(format: Format, status: FullStatus, compared: Sequence[Row]) -> None:
     """Prints a status: all of it as JSON, otherwise its nodes, groups, settings and compared hashes."""
     if format in ("json", "jsonl"):
         write_answer(format, status)
     elif format == "simple":
-        for kind, columns, rows in _parts(status, compared):
+        for kind, columns, rows in _simple_tables(status, compared):
             write_rows(format, ("kind", *columns), [{"kind": kind, **row} for row in rows])
     else:
         _write_tables(status, compared)
 
 
-def _parts(status: Mapping[str, Any], compared: Sequence[Row]) -> list[_Part]:
-    """What ``simple`` prints: the kind of the rows, their columns, and the rows."""
-    parts: list[_Part] = [
-        ("node", _NODES, status["nodes"]), ("group", _GROUPS, status["groups"]),
-    ]
-    if status.get("usage") is not None:
-        parts.append(("usage", _USAGE, [status["usage"]]))
-    if status.get("counts") is not None:
-        parts.append(("counts", _COUNTS, [status["counts"]]))
-    parts += _of_database(status)
-    return [*parts, *_of_cluster(status, compared), ("problem", _REASONS, status.get("health", ()))]
+def _simple_tables(status: FullStatus, compared: Sequence[Row]) -> Iterator[_Table]:
+    yield "node", _NODES, status["nodes"]
+    yield "group", _GROUPS, status["groups"]
+    if usage := status.get("usage"):
+        yield "usage", _USAGE, [usage]
+    if "counts" in status:
+        yield "counts", _COUNTS, [status["counts"]]
+    yield from database_tables(status.get("database"))
+    yield from _shared_tables(status, compared)
+    yield "problem", _REASONS, status.get("health", ())
 
 
-def _of_database(status: Mapping[str, Any]) -> Iterator[_Part]:
-    if "database" in status:
-        yield "process", PROCESSES, process_rows(status["database"])
-        yield "database", DATABASE, [status["database"]]
-
-
-def _of_cluster(status: Mapping[str, Any], compared: Sequence[Row]) -> Iterator[_Part]:
-    """The parts that every format prints alike."""
+def _shared_tables(status: FullStatus, compared: Sequence[Row]) -> Iterator[_Table]:
+    """The tables that ``table`` and ``simple`` both print. Add a new table here."""
     if status.get("spare_after_s") is not None:
-        yield "cluster", ("level",) if "database" in status else _CLUSTER, [status]
-    if status.get("backup") is not None:
-        yield "backup", _BACKUP, [status["backup"]]
+        yield "cluster", _CLUSTER_ON_DATABASE if "database" in status else _CLUSTER, [status]
+    if backup := status.get("backup"):
+        yield "backup", _BACKUP, [backup]
     if status.get("alarms"):
         yield "alarm", _ALARMS, status["alarms"]
     if "hashes" in status:
         yield "hash", _HASHES, compared
 
 
-def _write_tables(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
+def _write_tables(status: FullStatus, compared: Sequence[Row]) -> None:
     if "health" in status:
         write_line("\n".join([title(status), *reasons(status), ""]))
-    names = {node["node"]: node["name"] for node in as_processes(status["nodes"], status.get("database"))}
+    nodes = as_processes(status["nodes"], status.get("database"))
+    names: dict[int | None, str] = {node["node"]: node["name"] for node in nodes}
     groups = [{**group, "leader": names.get(group["leader"], group["leader"])} for group in status["groups"]]
-    members = [(columns, rows) for _, columns, rows in _of_database(status)] or [(_NODES, status["nodes"])]
-    parts: list[tuple[Columns, Sequence[Row]]] = [*members, (_GROUPS, groups)]
-    if status.get("usage") is not None:
-        process = {"node": names.get(status["node"]), **status["usage"], **(status.get("counts") or {})}
-        parts.append((_PROCESS, [process]))
-    parts += [(columns, rows) for _, columns, rows in _of_cluster(status, compared)]
+    tables: list[_Table] = [*database_tables(status.get("database"))] or [("node", _NODES, nodes)]
+    tables.append(("group", _GROUPS, groups))
+    if usage := status.get("usage"):
+        process = {"node": names.get(status["node"]), **usage, **status.get("counts", {})}
+        tables.append(("usage", _PROCESS, [process]))
+    tables += _shared_tables(status, compared)
     if status.get("waiting"):
-        parts.append((WAITING, status["waiting"]))
+        tables.append(("waiting", WAITING, status["waiting"]))
     if status.get("slow"):
-        parts.append((SLOW, status["slow"]))
-    for at, (columns, rows) in enumerate(parts):
+        tables.append(("slow", SLOW, status["slow"]))
+    for at, (kind, columns, rows) in enumerate(tables):
         if at:
             write_line("")
-        if columns is _GROUPS:
+        if kind == "group":
             write_line(f"groups, as {printable(names.get(status['node'], 'this node'))} sees them:")
         write_rows("table", columns, rows)

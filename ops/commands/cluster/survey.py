@@ -4,25 +4,30 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final, cast
 
 import trio
 
 from quorate.ops.cli.common import Identity
-from quorate.ops.cli.output import Row
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
+from quorate.router.wire.status import Node, NodeStatus
 
 
-async def ask_directly(nodes: Iterable[Row], identity: Identity, limit_s: float) -> dict[int, Row]:
+async def status_of(client: Client) -> NodeStatus:
+    """``Client.status``, with its type."""
+    return cast(NodeStatus, await client.status())
+
+
+async def ask_directly(nodes: Iterable[Node], identity: Identity, limit_s: float) -> dict[int, NodeStatus]:
     """The status of each of these nodes that answers within ``limit_s``, over a connection of its own."""
-    answers: dict[int, Row] = {}
+    answers: dict[int, NodeStatus] = {}
 
-    async def ask(node: Row) -> None:
+    async def ask(node: Node) -> None:
         try:
             async with attach([node["client"]], **identity) as client:
                 await client.reach()  # It fails at once if nothing listens there.
-                status = await client.status()
+                status = await status_of(client)
         except QuorateError:
             return  # The caller misses its answer.
         if status["node"] == node["node"]:  # Otherwise the client had lost this one, and asked another.
@@ -46,12 +51,11 @@ class Survey:
         """A client for each node, by the node's address."""
         self._ready: Final[dict[str, trio.Event]] = {}
         self._send, self._receive = trio.open_memory_channel[str](math.inf)  # as many as there are nodes
-        self.status: Mapping[str, Any] = {"nodes": ()}
-        """What the node to which ``client`` is connected said last."""
+        self.status = cast(NodeStatus, {"nodes": []})
+        """The last status of the node to which ``client`` is connected. Complete after :meth:`ask`."""
+        self._answers: Mapping[int, NodeStatus] = {}
 
-        self._answers: Mapping[int, Row] = {}
-
-    async def again(self, nodes: Iterable[Row]) -> Mapping[int, Row]:
+    async def again(self, nodes: Iterable[Node]) -> Mapping[int, NodeStatus]:
         """What these nodes have answered last, if they did at the last survey."""
         wanted = {node["node"] for node in nodes}
         return {node: status for node, status in self._answers.items() if node in wanted}
@@ -69,21 +73,21 @@ class Survey:
             self._ready[address].set()
             await trio.sleep_forever()
 
-    async def ask(self, limit_s: float) -> tuple[list[Mapping[str, Any]], dict[int, Mapping[str, Any]]]:
+    async def ask(self, limit_s: float) -> tuple[list[Node], dict[int, NodeStatus]]:
         """The nodes of the cluster, and the status of each that answers within ``limit_s``. Only the first
         survey waits for a node to answer; later ones show a cluster that is down."""
         with trio.move_on_after(limit_s if self.status["nodes"] else math.inf):
-            self.status = await self._first.status()
+            self.status = await status_of(self._first)
         nodes = self.status["nodes"]
         for node in nodes:
             if node["client"] not in self._ready:
                 self._ready[node["client"]] = trio.Event()
                 self._send.send_nowait(node["client"])
-        answers: dict[int, Mapping[str, Any]] = {}
+        answers: dict[int, NodeStatus] = {}
 
-        async def one(node: Mapping[str, Any]) -> None:
+        async def one(node: Node) -> None:
             await self._ready[node["client"]].wait()
-            status = await self._clients[node["client"]].status()
+            status = await status_of(self._clients[node["client"]])
             # The client may have learned of other nodes and asked one of them instead.
             if status["node"] == node["node"]:
                 answers[node["node"]] = status

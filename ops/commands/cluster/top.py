@@ -5,16 +5,16 @@ from __future__ import annotations
 import sys
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final, cast
 
 import trio
 
 from quorate.ops.cli.arguments import Positive, Seconds
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, connected, reach
 from quorate.ops.cli.output import Live, Row
-from quorate.ops.commands.cluster.condition import Condition
+from quorate.ops.commands.cluster.condition import Condition, Verdict
 from quorate.ops.commands.cluster.survey import Survey
-from quorate.ops.commands.cluster.top_page import fitted, printed, simple
+from quorate.ops.commands.cluster.top_page import Page, fitted, printed, simple
 from quorate.ops.commands.data.following import follow, until_ended
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.wire.limits import ELECTION_MS
@@ -70,18 +70,18 @@ async def _frames(
         now = trio.current_time()
         patience_s = _PATIENCE_S * client.driver.core.settings.election_ms / ELECTION_MS
         nodes, answers = await survey.ask(patience_s)
-        more: dict[str, Any] = {}
+        verdict: Verdict = {}
         with trio.move_on_after(patience_s):
-            more = await condition.ask(survey.status, patience_s) or {}
+            verdict = await condition.ask(survey.status, patience_s)
         page = frame(nodes, answers, before, now - before_at)
         if "database" in survey.status:
             page.setdefault("database", None)  # No process answers.
-        yield {**page, **more}
+        yield {**page, **verdict}
         before, before_at = answers, now
         await trio.sleep_until(now + interval_s)
 
 
-_PAGES: Final = Live(printed, simple=simple)
+_PAGES: Final = Live(lambda row: printed(cast(Page, row)), simple=lambda row: simple(cast(Page, row)))
 
 
 async def _live(common: CommonOptions, frames: AsyncGenerator[Row, None], count: int | None) -> int:
@@ -93,6 +93,6 @@ async def _live(common: CommonOptions, frames: AsyncGenerator[Row, None], count:
     with Screen(console=console, screen=True, auto_refresh=False) as screen:
 
         async def draw(shown: Row) -> None:
-            screen.update(fitted(console, shown), refresh=True)
+            screen.update(fitted(console, cast(Page, shown)), refresh=True)
 
         return await until_ended(common, frames, draw, count=count)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from io import StringIO
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from quorate.ops.cli.output import Column, Row, make_table, simple_rows
 from quorate.ops.cli.tables import printable
-from quorate.ops.cli.values import show_bytes, show_rate
-from quorate.ops.commands.cluster.condition import reasons, slow_line, waiting_line, word
-from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
+from quorate.ops.cli.values import show_rate
+from quorate.ops.commands.cluster.columns import database_tables, size
+from quorate.ops.commands.cluster.condition import Verdict, reasons, slow_line, waiting_line, word
+from quorate.shards.frontends.monitoring.rates import Frame
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -29,19 +30,18 @@ _TABLE_LINES: Final = 3
 """Titles, rule, and the empty line before them."""
 
 
-def _bytes(count: Any) -> str:
-    return "-" if count is None else show_bytes(count)
+class Page(Frame, Verdict):
+    """Everything that one refresh shows."""
 
 
-def _percent(share: Any) -> str:
+def _percent(share: float | None) -> str:
     return "-" if share is None else f"{share:.0f}%" if share >= 10 else f"{share:.1f}%"
 
 
 NODES: Final = (
     Column("name", title="node"), Column("client"), Column("up"), Column("groups"), Column("leads"),
     Column("entries_s", show_rate, "entries/s"), Column("calls_s", show_rate, "calls/s"),
-    Column("resident_bytes", _bytes, "memory"),
-    Column("cpu_percent", _percent, "cpu"),
+    Column("resident_bytes", size, "memory"), Column("cpu_percent", _percent, "cpu"),
 )
 GROUPS: Final = (
     Column("group"), Column("leader"), Column("entries_s", show_rate, "entries/s"), Column("commit"),
@@ -54,7 +54,7 @@ _DISPENSABLE: Final = (
 """Columns that a narrow terminal does without, the first ones first."""
 
 
-def heading(shown: Row) -> str:
+def heading(shown: Page) -> str:
     """The page's first line."""
     nodes, groups = shown["nodes"], shown["groups"]
     up = sum(node["up"] for node in nodes)
@@ -71,7 +71,7 @@ def heading(shown: Row) -> str:
     )
 
 
-def printed(shown: Row) -> str:
+def printed(shown: Page) -> str:
     """The whole page as text."""
     from rich.console import Console, Group
 
@@ -81,31 +81,26 @@ def printed(shown: Row) -> str:
     return capture.get().rstrip("\n") + "\n"
 
 
-def fitted(console: Console, shown: Row) -> RenderableType:
+def fitted(console: Console, shown: Page) -> RenderableType:
     """What fits into the terminal."""
     from rich.console import Group
 
     return Group(*_parts(console, shown, console.height))
 
 
-def simple(shown: Row) -> str:
+def simple(shown: Page) -> str:
     """Nodes and groups for shells."""
-    parts = (("node", NODES, shown["nodes"]), ("group", GROUPS, shown["groups"]), *_of_database(shown))
+    parts: list[tuple[str, Sequence[Column], Sequence[Row]]] = [
+        ("node", NODES, shown["nodes"]), ("group", GROUPS, shown["groups"]),
+        *database_tables(shown.get("database")),
+    ]
     return "\n".join(
         simple_rows(("kind", *columns), [{"kind": kind, **row} for row in rows])
         for kind, columns, rows in parts if rows
     )
 
 
-def _of_database(shown: Row) -> list[tuple[str, Sequence[Column], Sequence[Row]]]:
-    """The tables that only a cluster on a database has, each with the kind of its rows."""
-    database = shown.get("database")
-    if database is None:
-        return []
-    return [("process", PROCESSES, process_rows(database)), ("database", DATABASE, [database])]
-
-
-def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableType]:
+def _parts(console: Console, shown: Page, height: int | None) -> list[RenderableType]:
     from rich.text import Text
 
     def line(text: str) -> Text:
@@ -116,7 +111,8 @@ def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableT
     others = _some([waiting_line(row) for row in shown.get("waiting", ())], WAITING_MAX, "things waited for")
     others += [slow_line(row) for row in shown.get("slow", ()) if now_s - row["at"] < SLOW_S][-SLOW_MAX:]
     groups = shown["groups"]
-    tables = [*((columns, rows) for _, columns, rows in _of_database(shown)), (NODES, shown["nodes"])]
+    tables = [(columns, rows) for _, columns, rows in database_tables(shown.get("database"))]
+    tables.append((NODES, shown["nodes"]))
     if height is not None:
         problems = _some(problems, REASONS_MAX, "problems")
         room = height - 1 - len(problems) - _TABLE_LINES - sum(_TABLE_LINES + len(rows) for _, rows in tables)

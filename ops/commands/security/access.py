@@ -13,6 +13,7 @@ from quorate.ops.cli.exits import DONE, Failure, notice
 from quorate.ops.cli.output import Answer, write_line, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.survey import Survey
+from quorate.router.wire.answers import AccessList
 
 app: Final = App("access", help="Access control: switch it on or off, get back in.")
 
@@ -26,23 +27,23 @@ async def show(*, common: CommonOptions = DEFAULTS) -> int:
     unknown_names has the names in their certificates: create users for those that you know.
     """
     async with reading(common) as client:
-        access = await administer(client, "access")
+        access: AccessList = await administer(client, "access")
         survey = Survey(client, common.identity())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey.run)
             nodes, answers = await survey.ask(common.limit_s / 2)
             nursery.cancel_scope.cancel()
-    strangers: Counter[str] = Counter()
+    addresses: Counter[str] = Counter()
     names: Counter[str] = Counter()
     for status in answers.values():
-        strangers.update(status.get("without_user", {}))
+        addresses.update(status.get("without_user", {}))
         names.update(status.get("unknown_names", {}))
     missing = [node["name"] for node in nodes if node["node"] not in answers]
     if missing:
         notice(f"{', '.join(missing)} did not answer")
     return await write_result(common.write, Answer({
         "on": access["on"], "you": access["you"] or None, "users": len(access["users"]),
-        "without_user": dict(strangers), "unknown_names": dict(names),
+        "without_user": dict(addresses), "unknown_names": dict(names),
     }, parts=True))
 
 

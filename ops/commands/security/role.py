@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from quorate.ops.cli.arguments import FILLED, RoleName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
@@ -10,18 +10,19 @@ from quorate.ops.cli.exits import DONE, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Group, Parameter
 from quorate.primitives.wire.together import SEPARATOR, shown_name
+from quorate.router.wire.answers import AccessList, RoleRight
 
 app: Final = App("role", help="Roles: what users may read, write and administer.")
 
 _NAMES: Final = Group("Names", help="at most one", exclusive=True, sort_key=10)
 
 
-def _space(namespace: Any) -> str:
+def _space(namespace: str | None) -> str:
     return "(all)" if namespace is None else namespace or "(default)"
 
 
-def _any(value: Any) -> str:
-    return "(all)" if value is None else str(value)
+def _any(value: str | None) -> str:
+    return "(all)" if value is None else value
 
 
 _RIGHTS: Final = (
@@ -75,17 +76,16 @@ async def set_(
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the rights of all roles."""
     async with reading(common) as client:
-        access = await administer(client, "access")
+        access: AccessList = await administer(client, "access")
     write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in access["roles"]])
     return DONE
 
 
-def _names(grant: dict[str, Any]) -> str:
-    if grant["name"] is not None:
-        return shown_name(grant["name"]) if SEPARATOR in grant["name"] else str(grant["name"])
-    if SEPARATOR in grant["prefix"]:
-        return shown_name(f"{grant['prefix']}…")
-    return f"{grant['prefix']}…" if grant["prefix"] else "(all)"
+def _names(right: RoleRight) -> str:
+    name = right["name"]
+    if name is None:
+        name = f"{right['prefix']}…" if right["prefix"] else "(all)"
+    return shown_name(name) if SEPARATOR in name else name
 
 
 @app.command

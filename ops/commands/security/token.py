@@ -7,15 +7,16 @@ import os
 import time
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import Seconds, TokenId, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if
-from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
-from quorate.ops.commands.security.withdrawing import withdraw
+from quorate.ops.commands.security.user import withdraw
 from quorate.router.tokens import HEAD
+from quorate.router.wire.answers import AccessList
 
 app: Final = App("token", help="Tokens, by which clients show whose they are: create, list, revoke.")
 _YEAR_10000_S: Final = 253_402_300_800
@@ -23,7 +24,7 @@ _SENT_S_MAX: Final = 1 << 62
 """A later end is sent as this one, which the cluster refuses with a reason."""
 
 
-def _date(seconds: Any) -> str:
+def _date(seconds: int | None) -> str:
     if seconds is None:
         return "never"
     if seconds >= _YEAR_10000_S:
@@ -31,7 +32,7 @@ def _date(seconds: Any) -> str:
     return datetime.fromtimestamp(seconds, UTC).date().isoformat()
 
 
-def _end(seconds: Any) -> str:
+def _end(seconds: int | None) -> str:
     is_over = seconds is not None and seconds <= time.time()
     return f"{_date(seconds)} (over)" if is_over else _date(seconds)
 
@@ -94,7 +95,7 @@ def _remove(file: Path) -> None:
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List tokens by their ids, which are the part of a token between its two underscores."""
     async with reading(common) as client:
-        access = await administer(client, "access")
+        access: AccessList = await administer(client, "access")
     write_rows(common.write, _TOKENS, access["tokens"])
     return DONE
 
@@ -114,7 +115,7 @@ async def revoke(id: TokenId, /, *, common: CommonOptions = DEFAULTS) -> int:
         text = "that is a whole token: give its id, which is the part between the first two underscores"
         raise Failure(text, NOT_FOUND)
 
-    def own(access: dict[str, Any]) -> dict[str, Any] | None:
+    def own(access: AccessList) -> Row | None:
         return {"id": id, "user": access["you"], "revoked": True} if access.get("your_token") == id else None
 
     answer = await withdraw(common, own, "token-revoke", id)

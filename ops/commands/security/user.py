@@ -2,22 +2,44 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from quorate.ops.cli.arguments import RoleName, UserName
-from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, reading
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, done_if
-from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
-from quorate.ops.commands.security.withdrawing import withdraw
+from quorate.primitives.errors import PermissionDenied
+from quorate.router.wire.answers import AccessList
 
 app: Final = App("user", help="Users: create, list, remove, and give them roles.")
 
 _USERS: Final = ("name", Column("roles"), Column("tokens"))
 
 
-def _if_own(name: str, answer: dict[str, Any], access: dict[str, Any]) -> dict[str, Any] | None:
+async def withdraw(
+    common: CommonOptions, own_answer: Callable[[AccessList], Row | None], operation: str, *arguments: object
+) -> Row:
+    """Runs an operation that may take away the caller's own right to administer, and returns its answer.
+
+    The nodes cut a caller off as soon as they apply the change, which is before they answer. If the change
+    concerns the caller, that refusal proves that it has worked. ``own_answer`` returns the answer for this
+    case, or None if the change concerns another user.
+    """
+    async with changing(common) as client:
+        own = own_answer(await administer(client, "access"))
+        try:
+            answer: Row = await administer(client, operation, *arguments)
+        except PermissionDenied:
+            if own is None:
+                raise
+            return own
+    return answer
+
+
+def _if_own(name: str, answer: Row, access: AccessList) -> Row | None:
     return answer if access["you"] == name else None
 
 
@@ -45,7 +67,7 @@ async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAU
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List users with their roles, and how many tokens they have."""
     async with reading(common) as client:
-        access = await administer(client, "access")
+        access: AccessList = await administer(client, "access")
     write_rows(common.write, _USERS, access["users"])
     return DONE
 

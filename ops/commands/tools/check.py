@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from quorate.bench.verify.checker.check import MEMORY_MB, SECONDS, VALID, Judgement, Verdict, check
 from quorate.bench.verify.checker.page import page
@@ -56,7 +56,8 @@ def history(
     if html is not None:
         check_writable(html)
     try:
-        verdict = check(found, seconds=seconds, memory_mb=memory_mb, progress=_progress())
+        progress = progress_notices("{} of {} calls checked")
+        verdict = check(found, seconds=seconds, memory_mb=memory_mb, progress=progress)
     except HistoryFormatError as error:
         raise Failure(printable(f"{file}: {error}"), USAGE) from None
     worst = verdict.worst()
@@ -87,15 +88,15 @@ def _save(file: Path, text: str, verdict: str) -> None:
         raise Failure(f"{verdict}; and the page could not be written to {file}: {reason}", FAILED) from None
 
 
-def _progress() -> Callable[[int, int], None]:
-    """Reports progress on standard error every few seconds."""
+def progress_notices(text: str) -> Callable[..., None]:
+    """Returns a function that formats ``text`` with its arguments, and prints it every few seconds."""
     last = monotonic()
 
-    def tell(done: int, of: int) -> None:
+    def tell(*counts: int) -> None:
         nonlocal last
         if monotonic() - last > PROGRESS_S:
             last = monotonic()
-            notice(f"{done} of {of} calls checked")
+            notice(text.format(*counts))
 
     return tell
 
@@ -112,12 +113,12 @@ def _show(format: Format, verdict: Verdict) -> None:
         _table(verdict, rows)
 
 
-def _told(value: Any) -> Any:
+def _told(value: object) -> object:
     """A field without control characters, which names in a history may contain."""
     return printable(value) if isinstance(value, str) else value
 
 
-def _table(verdict: Verdict, rows: list[dict[str, Any]]) -> None:
+def _table(verdict: Verdict, rows: list[Row]) -> None:
     rows.sort(key=lambda row: (row["outcome"] == VALID, -row["calls"]))
     write_rows("table", _COLUMNS, rows[:ROWS_MAX])
     more = f", {len(rows) - ROWS_MAX} more objects and keys" if len(rows) > ROWS_MAX else ""
@@ -125,12 +126,11 @@ def _table(verdict: Verdict, rows: list[dict[str, Any]]) -> None:
     write_line(f"{verdict.outcome}: {verdict.calls} calls{unjudged}{more}")
 
 
-def _row(judgement: Judgement) -> dict[str, Any]:
+def _row(judgement: Judgement) -> Row:
     blocked = judgement.blocked
-    row: Row = {
+    return {
         "check": judgement.check, "object": judgement.title, "outcome": judgement.outcome,
         "calls": judgement.calls, "seconds": round(judgement.seconds, 3), "reason": judgement.reason,
         "line": None if blocked is None else blocked.line,
         "window": [call.line for call in judgement.window],
     }
-    return dict(row)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from time import monotonic
 from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
-from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
+from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, one_line
 from quorate.ops.cli.output import Column, Format, write_answer, write_line, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
+from quorate.ops.commands.tools.check import progress_notices
 from quorate.ops.nodes import database_fitness
 from quorate.ops.nodes.config import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
 from quorate.ops.nodes.database import DatabaseUrl, check_url
@@ -20,7 +20,6 @@ from quorate.ops.nodes.fitness import Finding, judge, measure
 
 Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]
-PROGRESS_S: Final = 2.0
 _FINDINGS: Final = ("check", "found", "verdict", "reason")
 _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 
@@ -111,7 +110,7 @@ def data(directory: DataDirectory, /, *, write: Written = "table") -> int:
     from quorate.shards.storage.store.verifying import verify
 
     try:
-        parts = [one._asdict() for one in verify(directory, _progress())]
+        parts = [one._asdict() for one in verify(directory, progress_notices("{} rows verified"))]
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
         raise Failure(str(error)) from None
     except OSError as error:
@@ -126,16 +125,3 @@ def data(directory: DataDirectory, /, *, write: Written = "table") -> int:
     if write == "table":
         write_line(f"sound: {sum(one['rows'] or 0 for one in parts)} rows")
     return DONE
-
-
-def _progress() -> Callable[[int], None]:
-    """Reports the number of rows on standard error every few seconds."""
-    last = monotonic()
-
-    def tell(rows: int) -> None:
-        nonlocal last
-        if monotonic() - last > PROGRESS_S:
-            last = monotonic()
-            notice(f"{rows} rows verified")
-
-    return tell

@@ -149,7 +149,7 @@ def simulate(
     else:
         number = seed or 0
         file = SeedFile(product_version(), number, _setting(number, given), None, "")
-    return _one(file, replay, twice, verbose, record, history, shrink)
+    return _one(file, replay, twice=twice, verbose=verbose, record=record, history=history, shrinks=shrink)
 
 
 def _setting(number: int, given: dict[str, Any]) -> Setting:
@@ -175,7 +175,7 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
 
 
 def _one(
-    file: SeedFile, replayed: Path | None, twice: bool, verbose: bool, record: Path | None,
+    file: SeedFile, replayed: Path | None, *, twice: bool, verbose: bool, record: Path | None,
     history: Path | None, shrinks: bool,
 ) -> int:
     lines: list[str] = []
@@ -262,7 +262,8 @@ def _read(path: Path) -> SeedFile:
 
 def _record(path: Path, outcome: Outcome) -> None:
     file = SeedFile(
-        product_version(), outcome.number, outcome.setting, outcome.plan, outcome.digest, outcome.violation
+        product_version(), outcome.number, outcome.setting, plan=outcome.plan, digest=outcome.digest,
+        violation=outcome.violation,
     )
     _write(path, file.encode())
 

@@ -9,7 +9,7 @@ import tarfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import trio
 
@@ -17,9 +17,11 @@ from quorate.ops.cli.common import DEFAULTS, CommonOptions, within_limit
 from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.output import write_answer
 from quorate.ops.cli.program import Parameter
+from quorate.ops.commands.cluster.survey import status_of
 from quorate.ops.commands.tools.version import versions
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import attach
+from quorate.router.wire.status import Node
 
 NODE_S: Final = 5.0
 """A node that takes longer to answer is left out."""
@@ -54,7 +56,7 @@ async def support_bundle(
     contents: dict[str, str] = {"README.txt": _README, "version.json": _json(versions())}
     problems: dict[str, str] = {}
     async with within_limit(common, changes=False) as client:
-        nodes = (await client.status())["nodes"]
+        nodes = (await status_of(client))["nodes"]
         async with trio.open_nursery() as nursery:
             for node in nodes:
                 nursery.start_soon(_ask, node, common, contents, problems)
@@ -69,7 +71,7 @@ async def support_bundle(
 
 
 async def _ask(
-    node: Mapping[str, Any], common: CommonOptions, contents: dict[str, str], problems: dict[str, str]
+    node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]
 ) -> None:
     """Adds what a node tells about itself."""
     name = node["name"]
@@ -77,8 +79,8 @@ async def _ask(
     with trio.move_on_after(NODE_S):
         async with attach([node["client"]], **common.identity()) as client:
             try:
-                status = dict(await client.status())
-                report = dict(await client.admin("report"))
+                status = await status_of(client)
+                report = await client.admin("report")
             except QuorateError as error:
                 problems[name] = str(error)
                 return
@@ -88,7 +90,7 @@ async def _ask(
         for alarm in status.get("alarms", ()):
             alarm.pop("machine", None)  # Its name is the user's.
         if status.get("database", {}).get("lost_writes"):  # The text has a client's name.
-            status["database"] = {**status["database"], "lost_writes": "a client has seen more; see the log"}
+            status["database"]["lost_writes"] = "a client has seen more; see the log"
         metrics = report.pop("metrics", None)
         contents[f"nodes/{name}/status.json"] = _json(status)
         contents[f"nodes/{name}/report.json"] = _json(report)
@@ -97,7 +99,7 @@ async def _ask(
         del problems[name]
 
 
-def _json(value: Any) -> str:
+def _json(value: object) -> str:
     return json.dumps(value, indent=2, default=str) + "\n"
 
 

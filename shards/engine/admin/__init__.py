@@ -4,7 +4,6 @@
 - ``pending_requests.py``: those that wait for something, and the replies
 - ``group_admin.py``: groups, their sessions and leaderships
 - ``cluster_admin.py``, ``user_admin.py``: changes of the cluster's state, and of users, roles and tokens
-- ``processes.py``: what differs for a cluster whose data is in a database
 - ``status.py``, ``observing.py``: what the status and the dashboard show
 - ``audited_requests.py``: records them in the audit log
 - ``outcome.py``: what a change comes to

@@ -19,15 +19,9 @@ from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
-from quorate.shards.engine.admin.observing import Mistake, Observation
+from quorate.shards.engine.admin.observing import Observation
 from quorate.shards.engine.admin.outcome import Refusal
-from quorate.shards.engine.admin.pending_requests import (
-    NAME_CHARS_SHOWN,
-    REFUSED,
-    Refused,
-    UnderWay,
-    decode_section,
-)
+from quorate.shards.engine.admin.pending_requests import NAME_CHARS_SHOWN, REFUSED, UnderWay, decode_section
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
@@ -82,11 +76,11 @@ class Administration:
         self._now_ms = now_ms
         request, operation, *arguments = envelope
         origin = Origin(self._node, guard.connection, request)
-        refusal = self._refusal(guard, operation)
-        self._audit(guard, request, operation, arguments, refusal is not None)
+        denial = self._refusal(guard, operation)
+        self._audit(guard, request, operation, arguments, denial is not None)
         try:
-            if refusal is not None:
-                raise Refused(Code.DENIED, refusal)
+            if denial is not None:
+                raise Refusal(denial, Code.DENIED)
             self._count()
             if operation in self._observation.of_this_node:
                 self._under_way.reply(origin, self._observation.of_this_node[operation]())
@@ -94,8 +88,8 @@ class Administration:
                 self._for_node(origin, operation, arguments)
             else:
                 self._for_group(origin, guard.caller, operation, arguments)
-        except Refused as refused:
-            self._under_way.refuse(origin, refused)
+        except Refusal as refusal:
+            self._under_way.refuse(origin, refusal)
         except ProtocolError:
             raise
         except Exception as error:
@@ -107,8 +101,8 @@ class Administration:
         origin = self._under_way.add_own(answered)
         try:
             self._for_group(origin, UNKNOWN_CALLER, operation, arguments)
-        except Refused as refused:
-            self._under_way.refuse(origin, refused)
+        except Refusal as refusal:
+            self._under_way.refuse(origin, refusal)
 
     def section(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Handles a request that another node forwarded. Raises ProtocolError."""
@@ -125,13 +119,13 @@ class Administration:
                 return
             driver = self._groups.all.get(GroupId(group))
             if driver is None or not driver.leads:
-                raise Refused(Code.UNAVAILABLE, REFUSED)
+                raise Refusal(REFUSED, Code.UNAVAILABLE)
             is_about_cluster = group == SYSTEM_GROUP and operation in self._of_cluster.operations
             if not is_about_cluster and not self._is_about_groups(operation):
                 raise _unknown_operation(operation)
             self._run(origin, driver, operation, arguments)
-        except Refused as refused:
-            self._under_way.refuse(origin, refused)
+        except Refusal as refusal:
+            self._under_way.refuse(origin, refusal)
         except ProtocolError:
             raise
         except Exception as error:
@@ -159,28 +153,24 @@ class Administration:
     def _count(self) -> None:
         self._taken += 1
         if self._taken > REQUESTS_A_TICK_MAX:
-            raise Refused(Code.OVERLOADED, "too many administrative requests at once")
+            raise Refusal("too many administrative requests at once", Code.OVERLOADED)
 
     # --- Requests about a node ----------------------------------------------------------------------
 
     def _for_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Answers a request about this node, or forwards one about another."""
         if not arguments or type(arguments[0]) is not int:
-            raise Refused(Code.BAD_REQUEST, f"{operation} needs a node id")
+            raise Refusal(f"{operation} needs a node id")
         node = NodeId(arguments[0])
         if node == self._node:
             self._run_here(origin, operation, arguments[1:])
         elif node in self._connected:
             self._under_way.forward(self._now_ms, [node], origin, operation, arguments)
         else:
-            raise Refused(Code.UNAVAILABLE, f"this node is not connected to node {node}")
+            raise Refusal(f"this node is not connected to node {node}", Code.UNAVAILABLE)
 
     def _run_here(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
-        try:
-            value = self._observation.of_nodes[operation](self._now_ms, arguments)
-        except Mistake as error:
-            raise Refused(Code.BAD_REQUEST, str(error)) from None
-        self._under_way.reply(origin, value)
+        self._under_way.reply(origin, self._observation.of_nodes[operation](self._now_ms, arguments))
 
     # --- Requests about a group or the cluster ------------------------------------------------------
 
@@ -196,7 +186,7 @@ class Administration:
         elif not self._is_about_groups(operation):
             raise _unknown_operation(operation)
         if not arguments or type(arguments[0]) is not int:
-            raise Refused(Code.BAD_REQUEST, f"{operation} needs a group id")
+            raise Refusal(f"{operation} needs a group id")
         group = GroupId(arguments[0])
         driver = self._groups.all.get(group)
         if driver is not None and driver.leads:
@@ -204,15 +194,15 @@ class Administration:
             return
         shard_map = self._cluster.shard_map
         if driver is None and (shard_map is None or group not in shard_map.groups):
-            raise Refused(Code.BAD_REQUEST, f"there is no group {group}")
+            raise Refusal(f"there is no group {group}")
         nodes = self._next_nodes(group)
         if not nodes:
-            raise Refused(Code.UNAVAILABLE, "this node cannot reach a leader of the group")
+            raise Refusal("this node cannot reach a leader of the group", Code.UNAVAILABLE)
         self._under_way.forward(self._now_ms, nodes, origin, operation, arguments)
 
     def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         """Runs a request about a group that this node leads, as soon as it has everything that the group has
-        acknowledged. Raises :class:`Refused`."""
+        acknowledged. Raises :class:`Refusal`."""
         if operation in _AT_ONCE:
             self._run_now(origin, driver, operation, arguments)
             return
@@ -227,10 +217,10 @@ class Administration:
         driver = self._groups.all.get(group)
         try:
             if code != Code.OK or driver is None or not driver.leads:
-                raise Refused(Code.UNAVAILABLE, REFUSED)
+                raise Refusal(REFUSED, Code.UNAVAILABLE)
             self._run_now(origin, driver, operation, arguments)
-        except Refused as refused:
-            self._under_way.refuse(origin, refused)
+        except Refusal as refusal:
+            self._under_way.refuse(origin, refusal)
         except Exception as error:
             self._under_way.fail(origin, operation, error)
 
@@ -240,19 +230,12 @@ class Administration:
         elif operation in self._of_cluster.operations:
             self._for_cluster(origin, operation, arguments)
         else:
-            try:
-                value = self._observation.of_groups[operation](driver, arguments)
-            except Mistake as error:
-                raise Refused(Code.BAD_REQUEST, str(error)) from None
-            self._under_way.reply(origin, value)
+            self._under_way.reply(origin, self._observation.of_groups[operation](driver, arguments))
 
     def _for_cluster(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Runs a request about the cluster at the leader of group 0, and answers once its last record is
         applied."""
-        try:
-            outcome = self._of_cluster.run(self._now_ms, operation, arguments)
-        except Refusal as refusal:
-            raise Refused(Code.BAD_REQUEST, str(refusal)) from None
+        outcome = self._of_cluster.run(self._now_ms, operation, arguments)
         if not outcome.records:
             self._under_way.reply(origin, outcome.value)
             return
@@ -264,5 +247,5 @@ class Administration:
         self._send_request(NodePart.ADMIN, number, SYSTEM_GROUP, last)
 
 
-def _unknown_operation(operation: str) -> Refused:
-    return Refused(Code.BAD_REQUEST, f"there is no operation {operation[:NAME_CHARS_SHOWN]!r}")
+def _unknown_operation(operation: str) -> Refusal:
+    return Refusal(f"there is no operation {operation[:NAME_CHARS_SHOWN]!r}")

@@ -10,15 +10,15 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.levels import LEVEL, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
 from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.admin.outcome import Outcome, Refusal
-from quorate.shards.engine.admin.outcome import check_types as _check
-from quorate.shards.engine.admin.processes import REFUSALS, process_without_level
+from quorate.router.wire.answers import BalancePlan, Cluster, ClusterMember, MemberChange, SlotMove, Timeouts
+from quorate.router.wire.status import Database, DatabaseKey
+from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS, Outcome, Refusal, check_types
 from quorate.shards.engine.admin.user_admin import AccessAdministration
 from quorate.shards.engine.balancing.majorities import groups_text, without_majority
 from quorate.shards.engine.balancing.nodes import ZONE
@@ -70,7 +70,7 @@ class ClusterAdministration:
     ) -> None:
         """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
         describes the database that keeps the cluster's data, if one does."""
-        self._database: Final = database
+        self._database: Final = cast("Callable[[], Database | None]", database)
         self._node: Final = node
         self._cluster: Final = cluster
         self._connected: Final = connected_peers
@@ -98,8 +98,8 @@ class ClusterAdministration:
             raise Refusal("the cluster has not formed yet")
         if operation in self.access.operations:
             return self.access.run(cluster, operation, arguments)
-        if operation in REFUSALS and self._database() is not None:
-            raise Refusal(REFUSALS[operation])
+        if operation in DATABASE_REFUSALS and self._database() is not None:
+            raise Refusal(DATABASE_REFUSALS[operation])
         if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
             raise Refusal(
                 "the cluster has features of the former release only: run `quorate cluster upgrade`"
@@ -109,11 +109,14 @@ class ClusterAdministration:
     def _seen(self) -> Observations:
         return self._observations(self._now_ms)
 
+    def _is_up(self, node: NodeId) -> bool:
+        return node == self._node or node in self._connected
+
     # --- The cluster --------------------------------------------------------------------------------
 
     def _describe(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[]``: describes the nodes, and what is under way."""
-        _check(arguments, [])
+        check_types(arguments, [])
         replicas: Counter[int] = Counter()
         leaderships: Counter[int] = Counter()
         for group, placed in cluster.placements.items():
@@ -123,11 +126,10 @@ class ClusterAdministration:
         voters = {
             one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER
         }
-        connected_peers = self._connected
-        nodes = [
+        nodes: list[ClusterMember] = [
             {
                 "node": node, "name": info.name, "state": NODE_STATES[cluster.members[node].state],
-                "connected": node == self._node or node in connected_peers, "replicas": replicas[node],
+                "connected": self._is_up(node), "replicas": replicas[node],
                 "leaderships": leaderships[node], "votes": node in voters,
                 "takes_over": cluster.members[node].takes_over or None,
                 "labels": dict(cluster.members[node].labels), "client": info.client_address,
@@ -135,7 +137,7 @@ class ClusterAdministration:
             }
             for node, info in sorted(cluster.shard_map.nodes.items())
         ]
-        moves = [
+        moves: list[SlotMove] = [
             {"move": move.id, "source": move.source, "target": move.target, "slots": len(move.slots)}
             for move in cluster.moves.values()
         ]
@@ -144,8 +146,9 @@ class ClusterAdministration:
             if any(one.role == ReplicaRole.LEAVING for one in placed)
         ]
         database = self._database()
-        return Outcome({
-            **({} if database is None else {"database": database}),
+        database_key: DatabaseKey = {} if database is None else {"database": database}
+        found: Cluster = {
+            **database_key,
             "level": cluster.level, "paused": bool(cluster.settings.get(Setting.PAUSED)), "nodes": nodes,
             "nodes_left": max(0, cluster.next_node - 1 - len(nodes)),
             "groups": len(cluster.placements) - 1, "replicas": replicas_wanted(cluster),
@@ -153,18 +156,20 @@ class ClusterAdministration:
             "balancing": self._is_balancing(self._now_ms), "slots_left": slots_left(cluster),
             "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
             "emptied_groups": [int(group) for group in emptied_groups(cluster)],
-            "spare_after_s": spare_after_s(cluster), **describe_timing(timing_of(cluster)),
+            "spare_after_s": spare_after_s(cluster), **cast(Timeouts, describe_timing(timing_of(cluster))),
             "leader_zone": cluster.settings.get(Setting.LEADER_ZONE),
-        })
+        }
+        return Outcome(found)
 
     def _plan(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether slots are evened out]``: lists the steps until the cluster is balanced."""
-        _check(arguments, [bool])
+        check_types(arguments, [bool])
         if arguments[0]:
             cluster = cluster._replace(settings={**cluster.settings, Setting.SLOTS: EVEN})
         steps = whole_plan(cluster, self._seen(), PLANNED_STEPS_MAX)
         more = len(steps) >= PLANNED_STEPS_MAX
-        return Outcome({"steps": [step.reason for step in steps[:PLANNED_STEPS_MAX]], "more": more})
+        plan: BalancePlan = {"steps": [step.reason for step in steps[:PLANNED_STEPS_MAX]], "more": more}
+        return Outcome(plan)
 
     def _upgrade(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[level]``: switches on the features up to a level; ``[]``: those of this release.
@@ -172,7 +177,7 @@ class ClusterAdministration:
         The commands of this release name their level. A leader with an older release refuses that; it could
         only raise the level to its own.
         """
-        _check(arguments, [int] if arguments else [])
+        check_types(arguments, [int] if arguments else [])
         level = arguments[0] if arguments else LEVEL
         value = {"level": max(level, cluster.level), "former": cluster.level}
         if cluster.level >= level:
@@ -180,20 +185,20 @@ class ClusterAdministration:
         obstacle = obstacle_to_level(cluster, self._node, self._levels, level)
         database = self._database()
         if not obstacle and database is not None:
-            obstacle = process_without_level(database, level)
+            obstacle = _process_without_level(database, level)
         if obstacle:
             raise Refusal(obstacle)
         return Outcome(value, [level_record(level)])
 
     def _pause(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether to pause]``: pauses or resumes the balancer."""
-        _check(arguments, [bool])
+        check_types(arguments, [bool])
         record = setting_record(Setting.PAUSED, arguments[0] or None)
         return Outcome({"paused": arguments[0]}, [record])
 
     def _rebalance(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[]``: evens out the groups' slots, too."""
-        _check(arguments, [])
+        check_types(arguments, [])
         _check_running(cluster)
         return Outcome({"started": True}, [setting_record(Setting.SLOTS, EVEN)])
 
@@ -201,7 +206,7 @@ class ClusterAdministration:
 
     def _remove(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[node, whether to cancel]``: empties a node and forgets it, or lets it stay after all."""
-        _check(arguments, [int, bool])
+        check_types(arguments, [int, bool])
         member = _member(cluster, arguments[0])
         name = cluster.shard_map.nodes[member.node].name
         if suffix_of(name):
@@ -223,12 +228,12 @@ class ClusterAdministration:
             _check_running(cluster)
             self._check_removal(cluster, whole)
             state = NodeState.LEAVING
-        value = {"node": member.node, "name": name, "state": NODE_STATES[state]}
+        value: MemberChange = {"node": member.node, "name": name, "state": NODE_STATES[state]}
         return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
         """Raises Refusal if the cluster cannot do without the nodes of a computer."""
-        nodes, connected_peers = cluster.shard_map.nodes, self._connected
+        nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
         others = [
             member.node for member in cluster.members.values()
@@ -237,7 +242,7 @@ class ClusterAdministration:
         if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
         staying = {computer_of(nodes[node].name) for node in others}
-        down = [nodes[node].name for node in others if node != self._node and node not in connected_peers]
+        down = [nodes[node].name for node in others if not self._is_up(node)]
         connected = staying - {computer_of(one) for one in down}
         wanted = min(replicas_wanted(cluster), len(staying))
         if len(connected) <= wanted // 2:
@@ -254,12 +259,12 @@ class ClusterAdministration:
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins
         under its name. A third argument, True, accepts that this gives up a group's majority."""
-        _check(arguments, [int, int, bool] if len(arguments) > 2 else [int, int])
+        check_types(arguments, [int, int, bool] if len(arguments) > 2 else [int, int])
         _check_running(cluster)
         old, nodes = _member(cluster, arguments[0]), cluster.shard_map.nodes
         name = nodes[old.node].name
         whole = with_its_processes(cluster, old)
-        is_up = any(one.node == self._node or one.node in self._connected for one in whole)
+        is_up = any(self._is_up(one.node) for one in whole)
         records: list[bytes] = []
         if is_up and suffix_of(name):
             raise Refusal(
@@ -278,7 +283,7 @@ class ClusterAdministration:
                 )
             if new.state not in (NodeState.ACTIVE, NodeState.SPARE):
                 raise Refusal(f"{nodes[new.node].name} is {NODE_STATES[new.state]}")
-            if new.node != self._node and new.node not in self._connected:
+            if not self._is_up(new.node):
                 raise Refusal(f"{nodes[new.node].name} cannot be reached")
             records.append(member_record(new, new._replace(state=NodeState.ACTIVE, takes_over=old.node)))
         elif is_up:
@@ -296,12 +301,14 @@ class ClusterAdministration:
             accepted = {*cluster.settings.get(Setting.LOSS_ACCEPTED, ()), *(one.node for one in whole)}
             records.append(setting_record(Setting.LOSS_ACCEPTED, sorted(accepted & set(cluster.members))))
         records += [member_record(one, one._replace(state=state)) for one in whole]
-        value = {"node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck}
+        value: MemberChange = {
+            "node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck,
+        }
         return Outcome(value, records)
 
     def _spare_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[seconds]``: sets how long a node must be away before a spare takes its place."""
-        _check(arguments, [float])
+        check_types(arguments, [float])
         seconds = arguments[0]
         if not SPARE_AFTER_MIN_S <= seconds < math.inf:
             raise Refusal(f"a spare waits at least {SPARE_AFTER_MIN_S} s, not {seconds:g} s")
@@ -309,7 +316,7 @@ class ClusterAdministration:
 
     def _timing(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[election timeout, heartbeat interval]``, in milliseconds; -1 keeps one as it is."""
-        _check(arguments, [int, int])
+        check_types(arguments, [int, int])
         timing = Timing(*[
             old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)
         ])
@@ -320,7 +327,7 @@ class ClusterAdministration:
 
     def _leader_zone(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[zone]``: lets the nodes of a zone lead the groups; empty: those of all zones."""
-        _check(arguments, [str])
+        check_types(arguments, [str])
         zone = arguments[0] or None
         zones = {dict(one.labels).get(ZONE, "") for one in cluster.members.values()} - {""}
         if zone is not None and zone not in zones:
@@ -330,7 +337,7 @@ class ClusterAdministration:
 
     def _set_quota(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[namespace, keys]``: limits the keys of a namespace; 0: removes all its limits."""
-        _check(arguments, [str, int])
+        check_types(arguments, [str, int])
         namespace, keys = arguments
         former = _limits(cluster, namespace, [keys])
         value = {"namespace": namespace, "keys": keys, "former": former.get(Kind.KEYS), "limits": former}
@@ -340,7 +347,7 @@ class ClusterAdministration:
     def _set_limits(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[namespace, kind, limit, …]``: limits what a namespace may use of each kind; 0: removes that
         limit."""
-        _check(arguments, [str, *([str, int] * max(1, len(arguments) // 2))])
+        check_types(arguments, [str, *([str, int] * max(1, len(arguments) // 2))])
         namespace, *pairs = arguments
         changed = dict(zip(pairs[::2], pairs[1::2], strict=True))
         former = _limits(cluster, namespace, changed.values())
@@ -353,11 +360,11 @@ class ClusterAdministration:
 
     def _quotas(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[]``: lists the quotas, and what the last count found. ``quota`` is the one of keys."""
-        _check(arguments, [])
+        check_types(arguments, [])
         over, found = reached(cluster.settings), []
         for namespace, limits in sorted(quotas(cluster.settings).items()):
             used = self._quota_use.get(namespace, {})
-            row: dict[str, Any] = {
+            row: dict[str, object] = {
                 "namespace": namespace, "keys": used.get(Kind.KEYS), "quota": limits.get(Kind.KEYS),
                 "reached": namespace in over,
             }
@@ -370,7 +377,7 @@ class ClusterAdministration:
 
     def _add_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[count]``: creates groups, and gives them their share of the slots."""
-        _check(arguments, [int])
+        check_types(arguments, [int])
         _check_running(cluster)
         count = arguments[0]
         if not 0 < count <= NEW_GROUPS_MAX:
@@ -390,7 +397,7 @@ class ClusterAdministration:
     def _remove_groups(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[group that gets the slots or -1, groups…]``: empties groups and removes them. With -1, all other
         groups share their slots. Groups that were removed before are no mistake."""
-        _check(arguments, [int] * max(2, len(arguments)))
+        check_types(arguments, [int] * max(2, len(arguments)))
         _check_running(cluster)
         target, *named = arguments
         # Whoever repeats an interrupted command may name groups that are gone by now.
@@ -410,7 +417,7 @@ class ClusterAdministration:
 
     def _split(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[group]``: creates a group that gets every other slot of this one."""
-        _check(arguments, [int])
+        check_types(arguments, [int])
         _check_group(cluster, arguments[0])
         slots = cluster.shard_map.slots_of(arguments[0])[1::2]
         if not slots:
@@ -420,7 +427,7 @@ class ClusterAdministration:
 
     def _move_slots(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[group, first slot, last slot, …]``: moves ranges of slots to the group."""
-        _check(arguments, [int] * max(3, len(arguments) | 1))
+        check_types(arguments, [int] * max(3, len(arguments) | 1))
         target, *bounds = arguments
         _check_group(cluster, target)
         slots: set[int] = set()
@@ -460,6 +467,14 @@ class ClusterAdministration:
         return records
 
 
+def _process_without_level(database: Database, level: int) -> str:
+    """Names a running process that could not take over at ``level``; empty if there is none."""
+    for one in database["processes"]:
+        if one["state"] != "silent" and one["level"] < level:
+            return f"{one['name']} runs a release that does not know level {level}: upgrade or stop it first"
+    return ""
+
+
 def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dict[str, int]:
     """The present quotas of a namespace. Raises :class:`Refusal` unless these new ones can be set."""
     if cluster.level < LEVEL_OF_ACCESS:
@@ -489,6 +504,3 @@ def _member(cluster: ClusterState, node: int) -> Member:
     if found is None:
         raise Refusal(f"there is no node {node}")
     return found
-
-
-__all__ = ["ClusterAdministration", "Outcome", "Refusal"]

@@ -10,7 +10,9 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import Close, encode_close
-from quorate.shards.engine.admin.pending_requests import Refused, Value
+from quorate.router.wire.answers import Follower, GroupReport, Registration, SessionPage
+from quorate.shards.engine.admin.outcome import Refusal
+from quorate.shards.engine.admin.pending_requests import Value
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
@@ -66,7 +68,7 @@ class GroupAdministration:
     def run(
         self, now_ms: int, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]
     ) -> None:
-        """Serves a request, with the arguments behind the group's number. Raises :class:`Refused`."""
+        """Serves a request, with the arguments behind the group's number. Raises :class:`Refusal`."""
         self._now_ms = now_ms
         if operation in self._answered_later:
             self._answered_later[operation](origin, driver, arguments)
@@ -80,12 +82,12 @@ class GroupAdministration:
     def _transfer(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """``[node]``: begins to transfer the leadership to that node. False if it leads already."""
         if [type(item) for item in arguments] != [int]:
-            raise Refused(Code.BAD_REQUEST, "a leadership transfer needs a node id")
+            raise Refusal("a leadership transfer needs a node id")
         to = [replica for replica, node in driver.leadership.nodes.items() if node == arguments[0]]
         membership = driver.replica.membership
         if not to or to[0] not in membership.incoming:
             text = f"node {arguments[0]} has no voting replica of group {driver.group}"
-            raise Refused(Code.BAD_REQUEST, text)
+            raise Refusal(text)
         if to[0] == driver.replica.id:
             return False
         if not driver.transfer(NodeId(arguments[0])):
@@ -93,25 +95,25 @@ class GroupAdministration:
                 f"node {arguments[0]} is too far behind to lead group {driver.group}:"
                 " try again when it has caught up"
             )
-            raise Refused(Code.UNAVAILABLE, text)
+            raise Refusal(text, Code.UNAVAILABLE)
         self._touch(driver)
         return True
 
     def _backup(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
         """``[transfer, piece]``: answers with a piece of the group's state, see ``snapshots/backups.py``."""
         if [type(item) for item in arguments] != [int, int] or min(arguments) < 0:
-            raise Refused(Code.BAD_REQUEST, "a backup needs the numbers of a transfer and a piece")
+            raise Refusal("a backup needs the numbers of a transfer and a piece")
         transfer, piece = arguments
         if not self._read_backup(self._now_ms, driver, transfer, piece, partial(self._reply, origin)):
-            raise Refused(Code.OVERLOADED, "too many backups at once")
+            raise Refusal("too many backups at once", Code.OVERLOADED)
 
     # --- Sessions -----------------------------------------------------------------------------------
 
-    def _sessions(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _sessions(self, driver: GroupDriver, arguments: list[Any]) -> SessionPage:
         """``[behind]``: lists a page of the group's sessions with numbers above ``behind``, and where the
         next page begins."""
         if [type(item) for item in arguments] != [int]:
-            raise Refused(Code.BAD_REQUEST, "a list of sessions needs the number to continue behind")
+            raise Refusal("a list of sessions needs the number to continue behind")
         page = list(islice(driver.applier.inspection.sessions_behind(arguments[0]), PAGE_SESSIONS + 1))
         following = page[PAGE_SESSIONS - 1] if len(page) > PAGE_SESSIONS else None
         return {
@@ -131,10 +133,10 @@ class GroupAdministration:
             held.update(dict.fromkeys(driver.applier.inspection.held(number, HOLDINGS_COUNTED_MAX)))
         return list(held)
 
-    def _describe_session(self, driver: GroupDriver, number: int) -> dict[str, Any]:
+    def _describe_session(self, driver: GroupDriver, number: int) -> Registration:
         session = driver.applier.session(number)
         if session is None:
-            raise Refused(Code.UNAVAILABLE, "the session has just ended")
+            raise Refusal("the session has just ended", Code.UNAVAILABLE)
         return {
             "group": driver.group, "id": session.session_id.hex(), "number": number,
             "timeout_ms": session.timeout_ms,
@@ -160,22 +162,20 @@ class GroupAdministration:
 def _find_session(driver: GroupDriver, arguments: list[Any]) -> list[int]:
     """The numbers of a session's registrations in the group."""
     if len(arguments) != 1 or type(arguments[0]) is not bytes:
-        raise Refused(Code.BAD_REQUEST, "a session id consists of bytes")
+        raise Refusal("a session id consists of bytes")
     return driver.applier.inspection.sessions_of(arguments[0])
 
 
-def describe_replica(driver: GroupDriver) -> dict[str, Any]:
+def describe_replica(driver: GroupDriver) -> GroupReport:
     """Describes a replica on this node. Values that only a leader knows are None at followers."""
     status, applier = driver.replica.status(), driver.applier
     inspection = applier.inspection
     names, more = inspection.count_names(NAMES_COUNTED_MAX)
-    replicas = [
+    replicas: list[Follower] = [
         {"replica": replica, "node": node, "match": status.match.get(replica)}
         for replica, node in sorted(driver.leadership.nodes.items())
     ]
-    sequencer = driver.leadership.nodes.get(status.sequencer)
-    return {
-        **({} if sequencer is None else {"sequencer": sequencer}),
+    report: GroupReport = {
         "group": driver.group, "role": ROLES[status.role], "leader": driver.leader_node,
         "term": status.term, "commit": status.commit, "applied": status.applied,
         "first": driver.log.first_index(), "last": status.last, "revision": applier.revision,
@@ -184,3 +184,5 @@ def describe_replica(driver: GroupDriver) -> dict[str, Any]:
         "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
         "cache_bytes": applier.cache_bytes,
     }
+    sequencer = driver.leadership.nodes.get(status.sequencer)
+    return report if sequencer is None else {"sequencer": sequencer, **report}

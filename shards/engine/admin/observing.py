@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_name, name_query
@@ -17,8 +17,22 @@ from quorate.primitives.registry import names
 from quorate.primitives.wire.codec import decode_key
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision
 from quorate.primitives.wire.records import decode_answer
+from quorate.router.wire.answers import (
+    Busiest,
+    BusyPrimitive,
+    Claim,
+    ClaimedPartition,
+    GroupReport,
+    JournalPage,
+    NodeCondition,
+    NodeObservation,
+    SessionClient,
+)
+from quorate.router.wire.status import NodeStatus
 from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.admin.group_admin import describe_replica
+from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS, Refusal, check_types
+from quorate.shards.engine.admin.pending_requests import Value
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.surroundings import Process
 from quorate.shards.replica.system.access import Access, digest_of
@@ -41,10 +55,6 @@ _KEY_CHARS_MAX: Final = 200
 PRIMITIVE: Final = struct.Struct(">HQH")
 """In a request for what primitives use: slot and revision of an id, and the number of partitions, 0 if it is
 not partitioned."""
-
-
-class Mistake(Exception):
-    """The request has other arguments than its operation needs."""
 
 
 class Observation:
@@ -86,26 +96,26 @@ class Observation:
         self._journal: Final = journal
         self._sampled: Final = busiest
         self._digest: tuple[Access | None, bytes] = None, b""
-        self.of_this_node: Final[dict[str, Callable[[], dict[str, Any] | list[Any]]]] = {
+        self.of_this_node: Final[dict[str, Callable[[], Value]]] = {
             "replicas": self._replicas, "report": process.report,
         }
         """By operation. They are never forwarded."""
-        self.of_nodes: Final[dict[str, Callable[[int, list[Any]], dict[str, Any]]]] = {
+        self.of_nodes: Final[dict[str, Callable[[int, list[Any]], Value]]] = {
             "observe": self._observe, "clients": self._describe_clients, "use": self._use,
             "busiest": self._busiest, "view": self._view,
         }
         """By operation. They take the time, and the arguments behind the node's id."""
-        self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], dict[str, Any] | list[Any]]]] = {
+        self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
             "contended": self._contended, "claims": self._claims, "held": self._held,
             "name": self._name, "namespaces": self._namespaces,
         }
         """By operation. They take the group that this node leads, and the arguments behind its number."""
 
-    def _replicas(self) -> list[Any]:
+    def _replicas(self) -> list[GroupReport]:
         """Describes the replicas on this node."""
         return [describe_replica(driver) for _, driver in sorted(self._groups.items())]
 
-    def _observe(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+    def _observe(self, now_ms: int, arguments: list[Any]) -> NodeObservation:
         """``[boot, after]``: the node's status, its condition, and its journal after that entry of that
         start. After another start it returns the whole journal."""
         _check(arguments, [str, int])
@@ -114,18 +124,18 @@ class Observation:
             [int(group), count] for group, driver in self._groups.items()
             if driver.leads and (count := driver.applying.waiters.deferred)
         ]
-        journal = self._journal(now_ms, arguments[1] if arguments[0] == boot else 0)
+        journal = cast(JournalPage, self._journal(now_ms, arguments[1] if arguments[0] == boot else 0))
         return {
-            "status": self._status(), "waiting": waiting, "journal": {"boot": boot, **journal},
-            **self._process.condition(),
+            "status": cast(NodeStatus, self._status()), "waiting": waiting,
+            "journal": {"boot": boot, **journal}, **cast(NodeCondition, self._process.condition()),
         }
 
-    def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+    def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:
         """``[session id, …]``: the clients of these sessions that are connected to the node, by session id in
         hexadecimal digits."""
         _check(arguments, [bytes] * len(arguments))
         wanted = set(arguments[:SESSIONS_MAX])
-        found = {}
+        found: dict[str, SessionClient] = {}
         for connection, session in self._clients.sessions.items():
             if session in wanted:
                 caller = self._clients.caller(connection)
@@ -133,22 +143,22 @@ class Observation:
                 found[session.hex()] = {"name": name, "host": caller.address, "user": caller.user}
         return found
 
-    def _use(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+    def _use(self, now_ms: int, arguments: list[Any]) -> Value:
         """``[renew, primitives]``: what these primitives use in the groups that the node leads, for quotas;
         see ``shards/node/namespace_use.py``. ``renew``: the node begins to count it again."""
         _check(arguments, [bool, bytes])
         renew, primitives = arguments
         if len(primitives) % PRIMITIVE.size:
-            raise Mistake("the request has other arguments than its operation needs")
+            raise Refusal(OTHER_ARGUMENTS)
         return dict(self._process.use_of(primitives, renew))
 
-    def _view(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+    def _view(self, now_ms: int, arguments: list[Any]) -> Value:
         """``[the node that asks, whether it should not lead]``: which nodes this one reaches, and which users
         it knows; see ``shards/node/cut_links.py``."""
         _check(arguments, [int, bool])
         state, asking = self._cluster.state, NodeId(arguments[0])
         if state is None:
-            raise Mistake("the cluster has not formed yet")
+            raise Refusal("the cluster has not formed yet")
         if arguments[1] and asking in state.members:
             self._note_cut(now_ms, asking)
         if self._digest[0] is not state.access:
@@ -160,7 +170,7 @@ class Observation:
             "access": self._digest[1],
         }
 
-    def _busiest(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
+    def _busiest(self, now_ms: int, arguments: list[Any]) -> Busiest:
         """``[]``: the primitives, the keys and the sessions with the most calls at this node lately."""
         _check(arguments, [])
         found, span_s = self._sampled(now_ms * 1000)
@@ -178,7 +188,7 @@ class Observation:
             if session:
                 sessions[session] += count
 
-        def listed(counted: Counter[tuple[int, PrimitiveId, bytes]]) -> list[dict[str, Any]]:
+        def listed(counted: Counter[tuple[int, PrimitiveId, bytes]]) -> list[BusyPrimitive]:
             return [
                 {
                     "id": list(primitive), "name": self._name_in(groups[primitive], primitive),
@@ -200,7 +210,7 @@ class Observation:
         found = (self._name_of(driver, primitive) for driver in drivers if driver is not None)
         return next((name for name in found if name is not None), None)
 
-    def _contended(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+    def _contended(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
         """``[]``: the partitions for which sessions wait, with those sessions and the ones that hold them."""
         _check(arguments, [])
         inspection = driver.applier.inspection
@@ -210,13 +220,13 @@ class Observation:
         ]
         return [one for one in found if any(claim["waits"] for claim in one["claims"])]
 
-    def _held(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+    def _held(self, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
         """``[session id]``: the partitions in which the session holds something or waits."""
         _check(arguments, [bytes])
         held = driver.applier.inspection.held_by(arguments[0], CONTENDED_MAX)
         return [self._describe(driver, target) for target in held]
 
-    def _describe(self, driver: GroupDriver, target: Target) -> dict[str, Any]:
+    def _describe(self, driver: GroupDriver, target: Target) -> ClaimedPartition:
         slot, primitive, partition = target
         inspection = driver.applier.inspection
         return {
@@ -225,14 +235,14 @@ class Observation:
             "claims": self._listed(driver, target),
         }
 
-    def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+    def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
         """``[slot, slot of the primitive's id, its revision, partition]``: who holds and awaits what in that
         partition."""
         _check(arguments, [int] * 4)
         slot, place, revision, partition = arguments
         return self._listed(driver, (slot, PrimitiveId(place, Revision(revision)), partition))
 
-    def _listed(self, driver: GroupDriver, target: Target) -> list[dict[str, Any]]:
+    def _listed(self, driver: GroupDriver, target: Target) -> list[Claim]:
         return [
             {
                 "session": session.hex(), "waits": claim.waits, "what": claim.what, "key": _key(claim.key),
@@ -241,14 +251,14 @@ class Observation:
             for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)
         ]
 
-    def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
+    def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[str]:
         """``[slot, revision]``: namespace and name of the primitive, if its name is in the group;
         otherwise nothing."""
         _check(arguments, [int] * 2)
         slot, revision = arguments
         return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
 
-    def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> dict[str, Any]:
+    def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """``[start]``: counts a page of the group's names by namespace, and says where the next starts."""
         _check(arguments, [bytes])
         inspection = driver.applier.inspection
@@ -268,8 +278,9 @@ class Observation:
 
 
 def _check(arguments: list[Any], types: list[type]) -> None:
-    if [type(one) for one in arguments] != types or any(type(one) is int and one < 0 for one in arguments):
-        raise Mistake("the request has other arguments than its operation needs")
+    check_types(arguments, types)
+    if any(type(one) is int and one < 0 for one in arguments):
+        raise Refusal(OTHER_ARGUMENTS)
 
 
 def _key(key: bytes) -> str:

@@ -1,23 +1,45 @@
-"""What an administrator's request to the leader of group 0 comes to."""
+"""The results of admin requests: a value with the records to log, or a refusal."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import Code
+
+OTHER_ARGUMENTS: Final = "the request has other arguments than its operation needs"
+"""Never change this text: by it, commands recognize a node of an older release."""
+_WHY: Final = "this cluster keeps its data in a database"
+_START: Final = "start another process with `quorate serve --database URL --listen HOST:PORT`"
+DATABASE_REFUSALS: Final[Mapping[str, str]] = {
+    "member-add": f"{_WHY}, so it admits no nodes; to add a standby, {_START}",
+    "member-remove": f"{_WHY}, so a process has no replicas to move; to remove one, stop it with TERM",
+    "member-replace": f"{_WHY}, so a process has no replicas to replace; {_START}",
+    "spare-after": f"{_WHY}, so it has no spares; `quorate serve --takeover` sets when a standby takes over",
+    "group-transfer": f"{_WHY}, so the active process leads all groups; stop it with TERM, and a standby "
+                      "takes over",
+}
+"""By operation: why it does not apply to a cluster on a database, and what to do instead. ``member-add`` is
+only a key for its command, which sends no request."""
 
 
 class Refusal(Exception):
-    """The request is refused, for the reason in its text. Nothing has changed."""
+    """Refuses a request, with a text and a code for the client. Nothing has changed."""
+
+    def __init__(self, text: str, code: int = Code.BAD_REQUEST) -> None:
+        super().__init__(text)
+        self.text: Final = text
+        self.code: Final = code
 
 
 class Outcome(NamedTuple):
-    """What a request returns, and the records to log before that."""
+    """The answer to a request about the cluster, and the records that group 0 must apply first."""
 
-    value: dict[str, Any]
+    value: Mapping[str, object]
     records: Sequence[bytes] = ()
 
 
-def check_types(arguments: Sequence[Any], types: Sequence[type]) -> None:
+def check_types(arguments: Sequence[object], types: Sequence[type]) -> None:
     """Raises :class:`Refusal` unless the arguments have these types."""
     if [type(one) for one in arguments] != list(types):
-        raise Refusal("the request has other arguments than its operation needs")
+        raise Refusal(OTHER_ARGUMENTS)

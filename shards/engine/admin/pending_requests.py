@@ -6,7 +6,7 @@ state is the present one.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError, TooLarge
@@ -16,6 +16,7 @@ from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
 from quorate.primitives.wire.records import decode_answer
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.admin.audited_requests import READING
+from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin, SendToPeer
 from quorate.shards.replica.messages.request_faults import contain
@@ -37,16 +38,7 @@ IN_PIECES: Final = "the answer is too large for a node of an older release; ask 
 _ITSELF: Final = -1
 """The connection of requests by this node itself."""
 
-Value = dict[str, Any] | list[Any] | bool | bytes
-
-
-class Refused(Exception):
-    """A refusal, with a code and a text for the client."""
-
-    def __init__(self, code: int, text: str) -> None:
-        super().__init__(text)
-        self.code: Final = code
-        self.text: Final = text
+Value = Mapping[str, object] | Sequence[object] | bool
 
 
 class Waiting:
@@ -112,9 +104,9 @@ class UnderWay:
         self, now_ms: int, origin: Origin, value: bytes = b"", *, changes: int = 1,
         asked: tuple[GroupId, str, list[Any]] | None = None,
     ) -> int:
-        """Lets a request wait, see :class:`Waiting`. Returns its number here. Raises :class:`Refused`."""
+        """Lets a request wait, see :class:`Waiting`. Returns its number here. Raises :class:`Refusal`."""
         if len(self._waiting) >= UNDER_WAY_MAX:
-            raise Refused(Code.OVERLOADED, "too many administrative requests are under way")
+            raise Refusal("too many administrative requests are under way", Code.OVERLOADED)
         self._next += 1
         self._waiting[self._next] = Waiting(origin, now_ms + WAIT_MS, value, changes, asked)
         return self._next
@@ -126,13 +118,13 @@ class UnderWay:
     def forward(
         self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
     ) -> None:
-        """Forwards a request to the first of these nodes that takes it. Raises :class:`Refused`."""
+        """Forwards a request to the first of these nodes that takes it. Raises :class:`Refusal`."""
         number = self.wait(now_ms, origin, changes=int(operation not in READING))
         try:
             asked = pack([number, operation, *arguments])
         except TooLarge as error:
             del self._waiting[number]
-            raise Refused(Code.BAD_REQUEST, str(error)) from None
+            raise Refusal(str(error)) from None
         waiting = self._waiting[number]
         waiting.section, waiting.untried = section(SectionKind.ADMIN, asked), nodes[1:]
         self._send_to_peer(nodes[0], Priority.LOG, waiting.section)
@@ -155,9 +147,9 @@ class UnderWay:
         else:
             self._send(origin, Code.OK, "", data)
 
-    def refuse(self, origin: Origin, refused: Refused) -> None:
+    def refuse(self, origin: Origin, refusal: Refusal) -> None:
         """Replies to a request that was refused."""
-        self._send(origin, refused.code, refused.text, b"")
+        self._send(origin, refusal.code, refusal.text, b"")
 
     def fail(self, origin: Origin, operation: str, error: Exception) -> None:
         """Replies to a request at which something unexpected has failed."""

@@ -1,10 +1,10 @@
-"""A node's status, for ``quorate status`` and for programs that wait until the node serves."""
+"""Builds a node's status. ``router/wire/status.py`` declares it, and says how to add a value."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.levels import LEVEL_OF_CHANGES
@@ -12,6 +12,7 @@ from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
+from quorate.router.wire.status import Alarm, Counters, Difference, Node, NodeStatus, Replica, Transfer
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import denial_of
 from quorate.shards.engine.balancing.planner import spare_after_s
@@ -38,7 +39,7 @@ class Status:
     """Describes a node."""
 
     __slots__ = (
-        "_callers", "_cluster", "_connected", "_differing", "_figures", "_groups", "_is_ready", "_levels",
+        "_callers", "_cluster", "_connected", "_counters", "_differing", "_groups", "_is_ready", "_levels",
         "_node", "_snapshots",
     )
 
@@ -63,19 +64,20 @@ class Status:
         self._connected: Final = connected_peers
         self._levels: Final = levels
         self._callers: Final = callers
-        self._figures: Final = figures
-        self._snapshots: Final = snapshots
-        self._differing: Final = differing
+        self._counters: Final = cast("Callable[[], Counters]", figures)
+        self._snapshots: Final = cast("Callable[[GroupId], list[Transfer]]", snapshots)
+        self._differing: Final = cast("Callable[[], list[Difference]]", differing)
         self._is_ready: Final = is_ready
 
     def describe(self) -> dict[str, Any]:
         """Returns the status as plain values by name, documented in ``docs/cli.md``."""
-        cluster, shard_map, here = self._cluster.state, self._cluster.shard_map, self._node
-        groups = self._groups
+        cluster, shard_map, groups = self._cluster.state, self._cluster.shard_map, self._groups
         slots: Counter[int] = Counter() if shard_map is None else Counter(shard_map.owners)
         shown = sorted(groups)[:GROUPS_SHOWN_MAX]
-        return {
-            "node": here,
+        misplaced, changing = self._placements()
+        without_user, unknown_names = self._without_user()
+        status: NodeStatus = {
+            "node": self._node,
             "ready": self._is_ready(),
             "cluster": None if shard_map is None else shard_map.cluster_id.hex(),
             "map_version": None if shard_map is None else shard_map.version,
@@ -83,17 +85,20 @@ class Status:
             "ordering": None if cluster is None else ordering_of(cluster),
             "spare_after_s": None if cluster is None else spare_after_s(cluster),
             "nodes": [] if shard_map is None else list(map(self._describe_node, shard_map.nodes.values())),
-            **self._figures(),
+            **self._counters(),
             "groups": [self._describe_group(groups[group], slots[group]) for group in shown],
             "alarms": self._alarms(),
             "differing": self._differing()[:ALARMS_SHOWN_MAX],
             "backup": None if cluster is None else cluster.settings.get(Setting.BACKUP),
             "groups_left_out": len(groups) - len(shown),
-            **self._placements(),
-            **self._without_user(),
+            "misplaced": misplaced,
+            "changing": changing,
+            "without_user": without_user,
+            "unknown_names": unknown_names,
         }
+        return cast("dict[str, Any]", status)
 
-    def _placements(self) -> dict[str, Any]:
+    def _placements(self) -> tuple[dict[str, list[int]], list[int]]:
         """The groups led here whose voters break a rule, and those whose members are changing. Only a leader
         knows whether the voters that group 0 has placed vote yet."""
         cluster = self._cluster.state
@@ -110,19 +115,18 @@ class Status:
                     misplaced.setdefault(rule, []).append(group)
                 if not is_as_placed(members, placed):
                     changing.append(group)
-        return {"misplaced": misplaced, "changing": changing}
+        return misplaced, changing
 
-    def _describe_node(self, info: NodeInfo) -> dict[str, Any]:
-        """Describes a node of the cluster, as this one sees it."""
-        is_here = info.id == self._node
-        levels = OWN_LEVELS if is_here else self._levels.get(info.id)
+    def _describe_node(self, info: NodeInfo) -> Node:
+        is_local = info.id == self._node
+        levels = OWN_LEVELS if is_local else self._levels.get(info.id)
         return {
             "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
-            "connected": is_here or info.id in self._connected,
+            "connected": is_local or info.id in self._connected,
             "level": None if levels is None else levels.highest,
         }
 
-    def _describe_group(self, driver: GroupDriver, slots: int) -> dict[str, Any]:
+    def _describe_group(self, driver: GroupDriver, slots: int) -> Replica:
         status = driver.replica.status()
         revision, sessions, memory_bytes = driver.applying.summary()
         return {
@@ -142,9 +146,8 @@ class Status:
             "slots": slots,
         }
 
-    def _alarms(self) -> list[dict[str, Any]]:
-        """The users' machines that are stopped because their replicas differ."""
-        alarms = []
+    def _alarms(self) -> list[Alarm]:
+        alarms: list[Alarm] = []
         for group, driver in sorted(self._groups.items()):
             applier = driver.applying.opened
             if applier is not None:
@@ -154,7 +157,7 @@ class Status:
                 ]
         return alarms[:ALARMS_SHOWN_MAX]
 
-    def _without_user(self) -> dict[str, dict[str, int]]:
+    def _without_user(self) -> tuple[dict[str, int], dict[str, int]]:
         """The clients that access control would refuse, with their number of connections: by address, and by
         the name in their certificate if they have one."""
         cluster = self._cluster.state
@@ -162,10 +165,7 @@ class Status:
         found = [one for one in self._callers.values() if denial_of(access, one) is not None]
         addresses = Counter(one.address for one in found)
         names = Counter(one.user for one in found if one.user and not one.token)
-        return {
-            "without_user": dict(addresses.most_common(ADDRESSES_SHOWN_MAX)),
-            "unknown_names": dict(names.most_common(ADDRESSES_SHOWN_MAX)),
-        }
+        return dict(addresses.most_common(ADDRESSES_SHOWN_MAX)), dict(names.most_common(ADDRESSES_SHOWN_MAX))
 
 
 def encode_status(status: dict[str, Any]) -> bytes:

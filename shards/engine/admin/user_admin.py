@@ -17,6 +17,7 @@ from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.codec import check_name, check_namespace
 from quorate.primitives.wire.records import Type
 from quorate.primitives.wire.together import KEY, SEPARATOR, split_name
+from quorate.router.wire.answers import AccessList, RoleRight
 from quorate.shards.engine.admin.outcome import Outcome, Refusal, check_types
 from quorate.shards.replica.system.access import (
     ADMIN_ROLE,
@@ -86,7 +87,7 @@ class AccessAdministration:
         access, expires = cluster.access, cluster.access.expires
         tokens = Counter(token.user for token in access.tokens.values())
         roles = {ADMIN_ROLE: (EVERYTHING,), **access.roles}
-        return Outcome({
+        found: AccessList = {
             "on": access.is_on,
             "you": self._user,
             "your_token": self._token,
@@ -94,7 +95,7 @@ class AccessAdministration:
                 {"name": name, "roles": list(roles), "tokens": tokens[name]}
                 for name, roles in sorted(access.users.items())
             ],
-            "roles": [_told(role, grant) for role, grants in sorted(roles.items()) for grant in grants],
+            "roles": [_right(role, grant) for role, grants in sorted(roles.items()) for grant in grants],
             "tokens": [
                 {
                     "id": token.id, "user": token.user, "created": token.created_s,
@@ -102,7 +103,8 @@ class AccessAdministration:
                 }
                 for token in sorted(access.tokens.values(), key=lambda token: (token.user, token.created_s))
             ],
-        })
+        }
+        return Outcome(found)
 
     def _switch(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether it is on]``: switches access control on, if the one who asks stays an administrator, or
@@ -185,7 +187,7 @@ class AccessAdministration:
             raise Refusal(f"the role {role} has {GRANTS_MAX} rights already: use prefixes, or another role")
         self._check_administrators(access._replace(roles={**access.roles, role: tuple(grants)}))
         try:
-            return Outcome(_told(role, grant), [role_record(role, grants)])
+            return Outcome(_right(role, grant), [role_record(role, grants)])
         except TooLarge:
             raise Refusal(f"the role {role} has too many long names: use prefixes, or another role") from None
 
@@ -245,8 +247,7 @@ class AccessAdministration:
         return Outcome({"id": id, "user": access.tokens[id].user, "revoked": True}, records)
 
 
-def _told(role: str, grant: Grant) -> dict[str, Any]:
-    """A right as a record for people. None stands for all."""
+def _right(role: str, grant: Grant) -> RoleRight:
     return {
         "role": role, "right": RIGHTS.get(grant.right, "none"), "namespace": grant.namespace,
         "type": NAMES.get(grant.type) if grant.type else None,

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from quorate.router.wire.answers import NodeCondition
 from quorate.shards.frontends.monitoring.build import release
 from quorate.shards.frontends.monitoring.health import node_checks
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
@@ -15,8 +16,7 @@ INODES_MIN: Final = 1000
 
 
 def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
-    """The node's problems, disk, connections and release, as plain values. ``dashboard``: its URL.
-    ``unreachable`` says why peers are not connected, and ``full`` which namespaces have reached a quota."""
+    """Diagnoses the node. ``dashboard`` is the URL of its dashboard."""
     disk = os.statvfs(node.data)
     warnings = list(node.certificates.warnings)
     if node.audit is not None and node.audit.is_failing:
@@ -32,11 +32,11 @@ def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
         namespace: sorted(limits[namespace].keys() & kinds.keys())
         for namespace, kinds in reached(settings).items() if limits.get(namespace, {}).keys() & kinds.keys()
     }
-    return {
+    found: NodeCondition = {
         "problems": [[check.name, check.problem] for check in node_checks(node) if check.problem],
         "warnings": warnings, "unreachable": node.peers.problems(),
         "full": full, "saves_backups": node.cluster.saves_backups,
-        "disk": {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize},
-        "dashboard": dashboard, "release": release(),
+        "disk": node.disk(), "dashboard": dashboard, "release": release(),
         "connections": node.clients.connections, "connections_max": node.clients.clients_max,
     }
+    return cast("dict[str, Any]", found)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
+from quorate.router.wire.status import Database, DatabaseMember
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database.growth import journal_bound
 from quorate.shards.storage.database.journal import RECOVER, Look, Report
@@ -73,8 +74,7 @@ class DatabaseProcess:
     def client_is_ahead(self, text: str) -> None:
         self._roles.doubt = text
 
-    def describe(self) -> dict[str, Any]:
-        """``docs/cli.md`` lists the fields."""
+    def describe(self) -> Database:
         roles = self._roles
         look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
         recent_us = sorted(roles.recent_commits_us.copy())
@@ -105,13 +105,12 @@ class DatabaseProcess:
         }
 
 
-def _describe_processes(look: Look, gone_ms: int) -> list[dict[str, Any]]:
-    """The latest report of each process, by name. One that was started again hides its former start.
+def _describe_processes(look: Look, gone_ms: int) -> list[DatabaseMember]:
+    """The latest report of each process, by name. A restarted process hides its previous report.
 
-    A report outlives its process, so ``role`` is only what the process said last. ``state`` is that role, or
-    ``silent``, ``lagging``, ``unfit`` or ``deposed`` if the role no longer describes the process.
+    This decides whether a standby could take over at once: only then is its ``state`` still ``standby``.
     """
-    found: list[dict[str, Any]] = []
+    found: list[DatabaseMember] = []
     active = active_report(look)
     for report in sorted(look.reports, key=lambda report: report.silent_ms):
         state, lacked = report.role, lacked_machines(report, active)

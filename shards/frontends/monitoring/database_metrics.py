@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
+from quorate.router.wire.status import Database
 from quorate.shards.replica.telemetry.counts import Durations
 
-Facts = Mapping[str, Any]
-"""What ``OnDatabase.describe`` returns, and the histogram ``commits``."""
 Samples = list[tuple[tuple[str, ...], float | Durations]]
 _ROLES: Final = ("active", "standby", "loading")
 
@@ -20,19 +19,17 @@ class DatabaseFamily(NamedTuple):
     type: str
     labels: tuple[str, ...]
     help: str
-    read: Callable[[Facts], Samples]
+    read: Callable[[Database], Samples] | None
+    """None for the histogram of commits, which is not in the status."""
 
 
-def _field(name: str, role: str = "") -> Callable[[Facts], Samples]:
-    """Reads a field if it is known. With ``role``, only in that role and while the database is usable: the
-    last report may be old otherwise."""
+def _known(value: float | None) -> Samples:
+    return [] if value is None else [((), value)]
 
-    def samples(now: Facts) -> Samples:
-        if now[name] is None or (role and (now["role"] != role or now["problem"])):
-            return []
-        return [((), now[name])]
 
-    return samples
+def _in_role(now: Database, role: str, value: float | None) -> Samples:
+    """A sample only in that role and while the database is usable: otherwise the last report may be old."""
+    return _known(value) if now["role"] == role and not now["problem"] else []
 
 
 DATABASE_FAMILIES: Final = (
@@ -48,41 +45,41 @@ DATABASE_FAMILIES: Final = (
     DatabaseFamily(
         "database_standbys", "gauge", (),
         "Standbys that could take over at once. Only the active process has it.",
-        _field("standbys", "active"),
+        lambda now: _in_role(now, "active", now["standbys"]),
     ),
     DatabaseFamily(
         "database_lag_seconds", "gauge", (), "The age of the oldest record that this standby lacks.",
-        _field("lag_s", "standby"),
+        lambda now: _in_role(now, "standby", now["lag_s"]),
     ),
     DatabaseFamily(
         "database_journal_bytes", "gauge", (), "Size of the journal in the database.",
-        _field("journal_bytes"),
+        lambda now: _known(now["journal_bytes"]),
     ),
     DatabaseFamily(
         "database_journal_bound_bytes", "gauge", (),
         "The size below which the journal stays, unless a dump or a transaction holds up vacuum.",
-        _field("journal_bound_bytes"),
+        lambda now: _known(now["journal_bound_bytes"]),
     ),
     DatabaseFamily(
         "database_copy_bytes", "gauge", (), "Size of the store at its last copy into the journal.",
-        _field("copy_bytes"),
+        lambda now: _known(now["copy_bytes"]),
     ),
     DatabaseFamily(
         "database_commit_duration_seconds", "histogram", (), "Time of this process's commits to the journal.",
-        _field("commits"),
+        None,
     ),
     DatabaseFamily(
         "database_takeovers_total", "counter", (), "How often this process became the active one.",
-        _field("takeovers"),
+        lambda now: _known(now["takeovers"]),
     ),
     DatabaseFamily(
         "database_errors_total", "counter", (), "Statements and attempts to connect that failed.",
-        _field("errors"),
+        lambda now: _known(now["errors"]),
     ),
     DatabaseFamily(
         "database_needs_recover", "gauge", (),
         "Whether this process does not take over because the journal may lack acknowledged writes.",
-        _field("needs_recover"),
+        lambda now: _known(now["needs_recover"]),
     ),
     DatabaseFamily(
         "database_lost_writes", "gauge", (),

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
+from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
@@ -73,9 +74,8 @@ def machines_lack(process: OnDatabase) -> str:
     )
 
 
-def standby_text(database: Mapping[str, Any]) -> str:
-    """What a process without a running node is, why it waits, and which process is active. ``database``: what
-    the process describes."""
+def standby_text(database: Database) -> str:
+    """The page of a process without a running node: its role, why it waits, and which process is active."""
     role, problem = database["role"], database["problem"]
     if problem:
         why = f"It {'cannot serve' if role == 'active' else 'cannot take over'} at present: {problem}"

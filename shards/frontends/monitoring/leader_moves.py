@@ -10,6 +10,7 @@ import trio
 from quorate.primitives.errors import Overloaded, Unavailable
 from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import GroupReport
 
 LOOK_S: Final = 0.05
 """Interval between checks for the new leader."""
@@ -42,7 +43,7 @@ async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], gr
 
 async def _until_led(client: Client, group: int, node: int) -> None:
     while True:
-        described = await retry_refused(lambda: client.admin("group", group), LOOK_S)
+        described: GroupReport = await retry_refused(lambda: client.admin("group", group), LOOK_S)
         if described["leader"] == node:
             return
         await trio.sleep(LOOK_S)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
+from quorate.router.wire.answers import DiskSpace
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.refused_clients import RefusedClients
 from quorate.shards.replica.telemetry.counts import Durations
@@ -14,8 +15,8 @@ from quorate.shards.runtime.peers.queue import QueueStatistics
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 
-class Clients(Protocol):
-    """The port for clients."""
+class Connections(Protocol):
+    """The connections of a listener."""
 
     @property
     def connections(self) -> int:
@@ -23,30 +24,22 @@ class Clients(Protocol):
 
     @property
     def clients_max(self) -> int:
-        """How many there may be."""
+        """The limit of open connections."""
 
     @property
     def refused(self) -> RefusedClients:
-        """Those that were refused."""
+        """Counts of refused connections."""
+
+
+class Clients(Connections, Protocol):
+    """The listener for Quorate's own protocol."""
 
     def name_of(self, connection: int) -> str:
-        """What the client of a connection calls itself."""
+        """The name that the client of a connection has given itself."""
 
 
-class EtcdClients(Protocol):
-    """A port for clients of etcd."""
-
-    @property
-    def connections(self) -> int:
-        """Open connections."""
-
-    @property
-    def clients_max(self) -> int:
-        """How many there may be."""
-
-    @property
-    def refused(self) -> RefusedClients:
-        """Those that were refused."""
+class EtcdClients(Connections, Protocol):
+    """A listener for the etcd API."""
 
     @property
     def unauthenticated_calls(self) -> int:
@@ -131,7 +124,7 @@ class OnDatabase(Protocol):
     def client_is_ahead(self, text: str) -> None:
         """A client has seen more than the database had."""
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> Any:
         """The database and all processes as plain values, for the status."""
 
 
@@ -169,6 +162,11 @@ class MeasuredNode(NamedTuple):
     """None: the node keeps its data on its disk."""
     siblings: frozenset[str] = frozenset()
     """The further nodes that run on its computer."""
+
+    def disk(self) -> DiskSpace:
+        """Measures the disk of the node's directory."""
+        disk = os.statvfs(self.data)
+        return {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize}
 
     def stored_bytes(self) -> int:
         """The size of all files in the node's directory."""

@@ -6,9 +6,8 @@ made only when somebody asks for the metrics, a family at a time, so that no pau
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.metrics_core import Metric
@@ -17,8 +16,10 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Role
+from quorate.router.wire.status import Backup
 from quorate.shards.engine.admin.status import ROLES
 from quorate.shards.frontends.monitoring.build import release
+from quorate.shards.frontends.monitoring.dashboard.health import Reason
 from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES, DatabaseFamily
 from quorate.shards.frontends.monitoring.health import is_ready, node_checks
 from quorate.shards.frontends.monitoring.measured import EtcdClients, GrpcCounts, MeasuredNode, OnDatabase
@@ -89,7 +90,7 @@ class Measurement:
 
     __slots__ = ("engine", "groups", "health", "names", "node", "queues")
 
-    def __init__(self, node: MeasuredNode, health: Sequence[Mapping[str, Any]]) -> None:
+    def __init__(self, node: MeasuredNode, health: Sequence[Reason]) -> None:
         self.health: Final = health
         self.node: Final = node
         self.engine: Final = node.engine
@@ -124,7 +125,7 @@ def _info(now: Measurement) -> list[Sample]:
 
 
 def _problems(now: Measurement) -> list[Sample]:
-    return [((one["weight"], one["text"], one["more"]), 1) for one in now.health if not one["names_data"]]
+    return [((one.weight, one.text, one.more), 1) for one in now.health if not one.names_data]
 
 
 def _calls(now: Measurement) -> Iterator[Sample]:
@@ -166,8 +167,8 @@ def _lags(now: Measurement) -> list[Sample]:
 
 
 def _connected(now: Measurement) -> list[Sample]:
-    up = now.engine.forwarding.connected_peers
-    return [((name,), int(node in up)) for node, name in now.names.items()]
+    connected = now.engine.forwarding.connected_peers
+    return [((name,), int(node in connected)) for node, name in now.names.items()]
 
 
 def _queues(now: Measurement) -> list[Sample]:
@@ -181,28 +182,10 @@ def _differing(now: Measurement) -> list[Sample]:
     ]
 
 
-def _compared(now: Measurement) -> list[Sample]:
-    return _one(now.engine.replica_comparisons.ended)
-
-
 def _slots(now: Measurement) -> list[Sample]:
     shard_map = now.engine.shard_map
     led = {group for group, driver in now.engine.groups.items() if driver.leads and group != SYSTEM_GROUP}
     return _one(0 if shard_map is None else sum(owner in led for owner in shard_map.owners))
-
-
-def _store_bytes(now: Measurement) -> list[Sample]:
-    return _one(now.node.stored_bytes())
-
-
-def _disk_free(now: Measurement) -> list[Sample]:
-    disk = os.statvfs(now.node.data)
-    return _one(disk.f_bavail * disk.f_frsize)
-
-
-def _disk_size(now: Measurement) -> list[Sample]:
-    disk = os.statvfs(now.node.data)
-    return _one(disk.f_blocks * disk.f_frsize)
 
 
 def _quota_used(now: Measurement) -> list[Sample]:
@@ -230,16 +213,19 @@ def _of_etcd(read: Callable[[EtcdClients], int]) -> Callable[[Measurement], list
     return lambda now: [((address,), read(clients)) for address, clients in now.node.etcd.items()]
 
 
-def _last_backup(now: Measurement) -> list[Sample]:
+def _backup(now: Measurement) -> Backup | None:
     cluster = now.engine.cluster
-    known = None if cluster is None else cluster.settings.get(Setting.BACKUP)
-    return _one(0 if known is None else known["saved"] or 0)
+    return None if cluster is None else cluster.settings.get(Setting.BACKUP)
+
+
+def _last_backup(now: Measurement) -> list[Sample]:
+    backup = _backup(now)
+    return _one(0 if backup is None else backup["saved"] or 0)
 
 
 def _backup_failing(now: Measurement) -> list[Sample]:
-    cluster = now.engine.cluster
-    known = None if cluster is None else cluster.settings.get(Setting.BACKUP)
-    return _one(int(now.node.cluster.saves_backups and known is not None and known["error"] is not None))
+    backup = _backup(now)
+    return _one(int(now.node.cluster.saves_backups and backup is not None and backup["error"] is not None))
 
 
 _INFO: Final = Family(
@@ -333,17 +319,17 @@ FAMILIES: Final = (
     Family(
         "store_bytes", "gauge", (),
         "Size of the data directory.",
-        _store_bytes,
+        lambda now: _one(now.node.stored_bytes()),
     ),
     Family(
         "disk_free_bytes", "gauge", (),
         "Free space on the disk of the data directory.",
-        _disk_free,
+        lambda now: _one(now.node.disk()["free_bytes"]),
     ),
     Family(
         "disk_size_bytes", "gauge", (),
         "Size of the disk of the data directory.",
-        _disk_size,
+        lambda now: _one(now.node.disk()["size_bytes"]),
     ),
     Family(
         "disk_full", "gauge", (),
@@ -545,7 +531,7 @@ FAMILIES: Final = (
     Family(
         "replica_comparisons_total", "counter", (),
         "Groups whose replicas this node has compared, counted each time.",
-        _compared,
+        lambda now: _one(now.engine.replica_comparisons.ended),
     ),
     Family(
         "namespaces_over_quota", "gauge", (),
@@ -583,7 +569,7 @@ class _Registry:
         return self._metrics
 
 
-def exposition(node: MeasuredNode, health: Sequence[Mapping[str, Any]] = ()) -> Iterator[bytes]:
+def exposition(node: MeasuredNode, health: Sequence[Reason] = ()) -> Iterator[bytes]:
     """Yields the metrics as text, a family at a time. Other work may be done in between. ``health``: the
     reasons of the cluster's verdict."""
     now = Measurement(node, health)
@@ -604,8 +590,11 @@ def standby_exposition(process: OnDatabase) -> Iterator[bytes]:
 
 
 def _of_database(process: OnDatabase) -> bytes:
-    facts = {**process.describe(), "commits": process.commits}
-    return _encode([_metric(family, family.read(facts)) for family in DATABASE_FAMILIES])
+    now = process.describe()
+    return _encode([
+        _metric(family, [((), process.commits)] if family.read is None else family.read(now))
+        for family in DATABASE_FAMILIES
+    ])
 
 
 def _encode(metrics: Iterable[Metric]) -> bytes:

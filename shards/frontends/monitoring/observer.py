@@ -11,6 +11,15 @@ import trio
 
 from quorate.primitives.errors import PermissionDenied, QuorateError
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import (
+    Claim,
+    ClaimedPartition,
+    Cluster,
+    NodeObservation,
+    OfPrimitive,
+    PrimitiveDescription,
+    SessionClient,
+)
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 
 CONTENDED_GROUPS_MAX: Final = 32
@@ -20,11 +29,11 @@ CONTENDED_GROUPS_MAX: Final = 32
 class Observed(NamedTuple):
     """What the nodes said."""
 
-    answers: Mapping[int, Mapping[str, Any]]
+    answers: Mapping[int, NodeObservation]
     """By node id: the answer of each node that gave one."""
-    cluster: Mapping[str, Any] | None
+    cluster: Cluster | None = None
     """What the leader of group 0 says; None if it did not answer."""
-    contended: Sequence[dict[str, Any]]
+    contended: Sequence[ClaimedPartition] = ()
     """The partitions for which sessions wait, those with the most first."""
     replicas: Mapping[int, Sequence[int]] = MappingProxyType({})
     """By group: the nodes that should have a replica, as far as a node said. Some may have no node that
@@ -34,27 +43,27 @@ class Observed(NamedTuple):
 class Observer:
     """Remembers up to where it knows each node's journal, and the last answer about waiting sessions."""
 
-    def __init__(self, shorten_all: Callable[[Iterable[dict[str, Any]], str], None]) -> None:
-        self._shorten_all: Final = shorten_all
+    def __init__(self, ids: SessionIds) -> None:
+        self._ids: Final = ids
         self._waiting: Sequence[int] = ()
         """The groups with waiting calls, those with the most first."""
         self._may_ask_waiting = True
         """False: the user is no administrator, so only the other questions are asked."""
-        self._contended: Final[dict[int, Sequence[dict[str, Any]]]] = {}
+        self._contended: Final[dict[int, Sequence[ClaimedPartition]]] = {}
         """By group: the partitions for which sessions wait."""
         self._after: Final[dict[int, tuple[str, int]]] = {}
         """By node: its start, and the last entry of its journal that is known."""
 
     async def look(self, client: Client, nodes: Sequence[int], limit_s: float) -> Observed:
         """Asks these nodes, and takes the answers that come within ``limit_s``."""
-        answers: dict[int, Mapping[str, Any]] = {}
-        cluster: list[Mapping[str, Any]] = []
+        answers: dict[int, NodeObservation] = {}
+        cluster: list[Cluster] = []
         replicas: dict[int, Sequence[int]] = {}
 
         async def observe(node: int) -> None:
             boot, after = self._after.get(node, ("", 0))
             try:
-                answer = await client.admin("observe", node, boot, after)
+                answer: NodeObservation = await client.admin("observe", node, boot, after)
             except QuorateError:
                 return  # It is shown as down unless it answers soon.
             self._after[node] = answer["journal"]["boot"], answer["journal"]["last"]
@@ -74,22 +83,22 @@ class Observer:
             for group, one in groups.items():
                 replicas[int(group)] = [int(node) for _, node in one.replicas]
 
-        known = self._waiting
+        previous = self._waiting
         with trio.move_on_after(limit_s):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(ask_cluster)
                 nursery.start_soon(ask_groups)
                 for node in nodes:
                     nursery.start_soon(observe, node)
-                for group in known:
+                for group in previous:
                     nursery.start_soon(self._ask_waiting, client, group)
             async with trio.open_nursery() as nursery:
                 for group in _most(answers):
-                    if group not in known:
+                    if group not in previous:
                         nursery.start_soon(self._ask_waiting, client, group)
         waiting = _most(answers)
         if len(answers) < len(nodes):  # The others may lead the groups that were known.
-            waiting += [group for group in known if group not in waiting]
+            waiting += [group for group in previous if group not in waiting]
         self._waiting = waiting[:CONTENDED_GROUPS_MAX]
         contended = [one for group in self._waiting for one in self._contended.get(group, ())]
         contended.sort(key=lambda one: (-len(one["claims"]), one["slot"], one["id"], one["partition"]))
@@ -100,7 +109,7 @@ class Observer:
         if not self._may_ask_waiting:
             return
         try:
-            found = await client.admin("contended", group)
+            found: list[ClaimedPartition] = await client.admin("contended", group)
             await add_names(client, found)
         except PermissionDenied:
             self._may_ask_waiting = False  # Each refusal is a line in the audit log.
@@ -108,27 +117,27 @@ class Observer:
         except QuorateError:
             return
         for one in found:
-            self._shorten_all(one["claims"], "session")
+            self._ids.shorten_all(one["claims"])
         self._contended[group] = found
 
 
-def is_unfit(answer: Mapping[str, Any]) -> bool:
+def is_unfit(answer: NodeObservation) -> bool:
     """Whether a node says that it takes no new data, so that it neither leads nor counts for a majority."""
     return any(name in ("disk", "stopping") for name, _ in answer.get("problems", ()))
 
 
-def _most(answers: Mapping[int, Mapping[str, Any]]) -> list[int]:
+def _most(answers: Mapping[int, NodeObservation]) -> list[int]:
     waiting = sorted(
         (pair for answer in answers.values() for pair in answer["waiting"]), key=lambda pair: -pair[1]
     )
     return [group for group, _ in waiting[:CONTENDED_GROUPS_MAX]]
 
 
-async def add_names(client: Client, found: Sequence[dict[str, Any]]) -> None:
+async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
     """Adds the names of partitioned primitives, which other groups may have."""
     owners = (await client.shard_map()).owners
 
-    async def ask(one: dict[str, Any]) -> None:
+    async def ask(one: OfPrimitive) -> None:
         slot, revision = one["id"]
         try:
             one["name"] = await client.admin("name", owners[slot], slot, revision) or None
@@ -142,15 +151,15 @@ async def add_names(client: Client, found: Sequence[dict[str, Any]]) -> None:
 
 
 async def claims_to(
-    ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: Mapping[str, Any], partitions_max: int
-) -> list[dict[str, Any]]:
+    ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription, partitions_max: int
+) -> list[Claim]:
     """Who holds a primitive, such as a lock, and who waits for it: partition by partition, those that hold
-    first. ``ask`` is a client's ``admin``, or does the same. ``info``: what ``primitive-info`` tells."""
-    found: list[tuple[int, list[dict[str, Any]]]] = []
+    first. ``ask`` is a client's ``admin``, or does the same."""
+    found: list[tuple[int, list[Claim]]] = []
 
     async def ask_partition(at: int, slot: int, group: int) -> None:
         answer = await ask("claims", group, slot, *info["id"], at)
-        ids.shorten_all(answer, "session")
+        ids.shorten_all(answer)
         found.append((at, answer))
 
     async with trio.open_nursery() as nursery:
@@ -159,11 +168,11 @@ async def claims_to(
     return [claim for _, claims in sorted(found, key=lambda pair: pair[0]) for claim in claims]
 
 
-async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -> dict[str, dict[str, Any]]:
+async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -> dict[str, SessionClient]:
     """By session, shortened like those given: what its client calls itself, its host and its user."""
     known = [whole for session in sessions if (whole := ids.known(session)) is not None]
     wanted = [bytes.fromhex(session) for session in known]
-    found: dict[str, dict[str, Any]] = {}
+    found: dict[str, SessionClient] = {}
 
     async def ask(node: int) -> None:
         try:

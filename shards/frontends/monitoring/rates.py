@@ -4,82 +4,115 @@ dashboard."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import NotRequired, TypedDict
 
-Statuses = Mapping[int, Mapping[str, Any]]
+from quorate.router.wire.status import Database, Node, NodeStatus, Replica
+
+Statuses = Mapping[int, NodeStatus]
 """The status of each node that answered, by node id."""
 
 
-def frame(
-    nodes: Sequence[Mapping[str, Any]], statuses: Statuses, before: Statuses | None, elapsed_s: float
-) -> dict[str, Any]:
+class NodeLoad(TypedDict):
+    """A node's row. Measurements are None if it did not answer, and rates also after its first answer."""
+
+    node: int
+    name: str
+    client: str
+    up: bool
+    groups: int | None
+    leads: int
+    entries_s: float | None
+    calls_s: float | None
+    resident_bytes: int | None
+    cpu_percent: float | None
+
+
+class GroupLoad(TypedDict):
+    """A group's row, from all replicas that answered."""
+
+    group: int
+    leader: str | None
+    term: int
+    commit: int
+    entries_s: float | None
+    behind: int
+    sessions: int
+    slots: int
+    replicas: int
+
+
+class Frame(TypedDict):
+    """One refresh of ``quorate top``."""
+
+    cluster: str | None
+    interval: float
+    entries_s: float | None
+    nodes: list[NodeLoad]
+    groups: list[GroupLoad]
+    database: NotRequired[Database | None]
+    """Missing for a Raft cluster; None if no process of a database answers."""
+
+
+def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float) -> Frame:
     """The contents of a page: one survey, with rates since the survey ``before``, ``elapsed_s`` ago."""
     database = database_of(statuses)
     nodes = as_processes(nodes, database)
     groups = _groups(nodes, statuses, before, elapsed_s)
-    led: dict[str, list[Mapping[str, Any]]] = {}
+    led: dict[str | None, list[GroupLoad]] = {}
     for group in groups:
         led.setdefault(group["leader"], []).append(group)
-    rows = []
+    rows: list[NodeLoad] = []
     for node in nodes:
         status = statuses.get(node["node"])
-        usage = {} if status is None else status.get("usage") or {}
+        usage = None if status is None else status.get("usage")
         mine = led.get(node["name"], [])
-        row = {
+        rows.append({
             "node": node["node"], "name": node["name"], "client": node["client"], "up": status is not None,
             "groups": None if status is None else len(status["groups"]),
             "leads": len(mine),
             "entries_s": _sum(group["entries_s"] for group in mine),
             "calls_s": _calls(status, None if before is None else before.get(node["node"]), elapsed_s),
-            "resident_bytes": usage.get("resident_bytes"), "cpu_percent": usage.get("cpu_percent"),
-        }
-        rows.append(row)
-    return {
+            "resident_bytes": usage["resident_bytes"] if usage else None,
+            "cpu_percent": usage["cpu_percent"] if usage else None,
+        })
+    page: Frame = {
         "cluster": next((status["cluster"] for status in statuses.values()), None),
         "interval": round(elapsed_s, 3),
         "entries_s": _sum(group["entries_s"] for group in groups),
         "nodes": rows,
         "groups": groups,
-        **({} if database is None else {"database": database}),
     }
+    return page if database is None else {**page, "database": database}
 
 
-def database_of(statuses: Statuses) -> Mapping[str, Any] | None:
-    """What the active process says about the database; None for a Raft cluster, or if none answered."""
-    for status in statuses.values():
-        database: Mapping[str, Any] | None = status.get("database")
-        if database is not None:
-            return database
-    return None
+def database_of(statuses: Statuses) -> Database | None:
+    """The active process's view of the database; None for a Raft cluster, or if no process answered."""
+    return next((status["database"] for status in statuses.values() if "database" in status), None)
 
 
-def as_processes(
-    nodes: Sequence[Mapping[str, Any]], database: Mapping[str, Any] | None
-) -> Sequence[Mapping[str, Any]]:
+def as_processes(nodes: Sequence[Node], database: Database | None) -> Sequence[Node]:
     """The nodes as operators know them. The only node of a database gets the name of the active process."""
     return nodes if database is None else [{**node, "name": database["name"]} for node in nodes]
 
 
-def _calls(
-    now: Mapping[str, Any] | None, before: Mapping[str, Any] | None, elapsed_s: float
-) -> float | None:
+def _calls(now: NodeStatus | None, before: NodeStatus | None, elapsed_s: float) -> float | None:
     """The calls that a node has served per second; None if it did not tell twice, or has restarted."""
-    if now is None or before is None or elapsed_s <= 0 or not {"counts"} <= now.keys() & before.keys():
+    if now is None or before is None or elapsed_s <= 0 or "counts" not in now or "counts" not in before:
         return None
     calls = now["counts"]["calls"] - before["counts"]["calls"]
     return round(calls / elapsed_s, 1) if calls >= 0 else None
 
 
 def _groups(
-    nodes: Sequence[Mapping[str, Any]], statuses: Statuses, before: Statuses | None, elapsed_s: float
-) -> list[dict[str, Any]]:
+    nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float
+) -> list[GroupLoad]:
     names = {node["node"]: node["name"] for node in nodes}
-    former = {} if before is None or elapsed_s <= 0 else _commits(before)
-    replicas: dict[int, list[tuple[int, Mapping[str, Any]]]] = {}
+    previous = {} if before is None or elapsed_s <= 0 else furthest_commits(before)
+    replicas: dict[int, list[tuple[int, Replica]]] = {}
     for node, status in statuses.items():
         for group in status["groups"]:
             replicas.setdefault(group["group"], []).append((node, group))
-    rows = []
+    rows: list[GroupLoad] = []
     for number, seen in sorted(replicas.items()):
         # If two replicas claim to lead, the later term is right.
         leading = max(
@@ -88,7 +121,7 @@ def _groups(
         )
         furthest = max(one["commit"] for _, one in seen)
         _, shown = leading or max(seen, key=lambda pair: pair[1]["commit"])
-        since = former.get(number)
+        since = previous.get(number)
         rows.append({
             "group": number,
             "leader": None if leading is None else names.get(leading[0], str(leading[0])),
@@ -103,8 +136,8 @@ def _groups(
     return rows
 
 
-def _commits(statuses: Statuses) -> dict[int, int]:
-    """The furthest commit of each group."""
+def furthest_commits(statuses: Statuses) -> dict[int, int]:
+    """The highest commit index of each group, at any replica."""
     commits: dict[int, int] = {}
     for status in statuses.values():
         for group in status["groups"]:

@@ -21,7 +21,7 @@ _LIMITS: Final = {
 
 def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
     """The node's report, as plain values."""
-    disk, counts = os.statvfs(config.data), node.engine.counts
+    counts = node.engine.counts
     found: dict[str, Any] = {
         "name": config.name,
         "python": platform.python_version(),
@@ -40,7 +40,7 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
             },
         },
         "limits": {name: list(resource.getrlimit(limit)) for name, limit in _LIMITS.items()},
-        "disk": {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize},
+        "disk": node.disk(),
         "connections": node.clients.connections,
         "connections_refused": node.clients.refused.crowded,
         "connections_failed": node.clients.refused.failed,
@@ -66,7 +66,7 @@ def _text(address: Address | None) -> str | None:
     return None if address is None else address_text(address)
 
 
-def _calls(calls: CallCounts) -> dict[str, Any]:
+def _calls(calls: CallCounts) -> dict[str, object]:
     return {
         "outcomes": {str(code): count for code, count in enumerate(calls.outcomes) if count},
         "durations": list(calls.durations.buckets), "total_ms": calls.durations.sum_us // 1000,

@@ -2,27 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from quorate.primitives.handles.handle import together
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import Registration, SessionPage
 
 GROUPS_AT_ONCE: Final = 32
 """Each page costs round trips between nodes, which may be far apart."""
 
 
+class SessionRow(TypedDict):
+    """A session's registrations in all groups, added up."""
+
+    id: str
+    groups: list[int]
+    holdings: int
+    waiting: int | None
+    timeout_ms: int
+    heard_ms_ago: int
+    ending: bool
+
+
 async def registrations(
     client: Client, ask: Callable[..., Awaitable[Any]], group: int | None = None
-) -> AsyncGenerator[dict[str, Any], None]:
+) -> AsyncGenerator[Registration, None]:
     """The registrations of sessions in one group or in all, read page by page. ``ask`` is the client's
     ``admin``, or does the same."""
     shard_map = await client.shard_map()
     left = [(one, 0) for one in (sorted(shard_map.groups) if group is None else [group])]
     while left:
         asked, left = left[:GROUPS_AT_ONCE], left[GROUPS_AT_ONCE:]
-        pages = await together([partial(ask, "sessions", one, behind) for one, behind in asked])
+        pages: list[SessionPage] = await together([partial(ask, "sessions", *one) for one in asked])
         for (one, _), page in zip(asked, pages, strict=True):
             for session in page["sessions"]:
                 yield session
@@ -30,9 +43,9 @@ async def registrations(
                 left.append((one, page["behind"]))
 
 
-def merged(registered: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+def merged(registered: Iterable[Registration]) -> list[SessionRow]:
     """One row for each session, sorted by id, from its registrations in all groups."""
-    sessions: dict[str, list[Mapping[str, Any]]] = {}
+    sessions: dict[str, list[Registration]] = {}
     for one in registered:
         sessions.setdefault(one["id"], []).append(one)
     return [
@@ -49,7 +62,6 @@ def merged(registered: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     ]
 
 
-def _waiting(registered: Iterable[Mapping[str, Any]]) -> int | None:
+def _waiting(registered: list[Registration]) -> int | None:
     """For how many answers a session waits. None if a node of an older release does not tell."""
-    counts: list[Any] = [one.get("waiting") for one in registered]
-    return None if None in counts else sum(counts)
+    return sum(one["waiting"] for one in registered) if all("waiting" in one for one in registered) else None

@@ -35,8 +35,7 @@ from quorate.ops.kubernetes.leaving import leave, leaves_for_good
 from quorate.ops.kubernetes.objects import EVICTION_POLICY, VERSION
 from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.scaling import Seen, Step, next_step
-from quorate.ops.kubernetes.starting import Start
-from quorate.ops.kubernetes.volume import Volume, read_volume
+from quorate.ops.kubernetes.starting import Start, Volume, read_volume
 from quorate.ops.kubernetes.watching import Watched
 from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.issuing import create_ca, create_node

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
+
+from quorate.router.wire.answers import ClaimedPartition
 
 LASTING_S: Final = 10.0
 """Programs hold locks for moments, in many tasks with one session. So sessions often wait for each other
@@ -16,12 +18,12 @@ class Lasting:
     """Tells claims that have not changed for :data:`LASTING_S` from those that come and go."""
 
     def __init__(self) -> None:
-        self._since: dict[tuple[Any, ...], float] = {}
+        self._since: dict[tuple[object, ...], float] = {}
 
-    def of(self, now_s: float, contended: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    def of(self, now_s: float, contended: Sequence[ClaimedPartition]) -> list[ClaimedPartition]:
         """``contended`` with only those claims. Call it with each new state."""
-        since: dict[tuple[Any, ...], float] = {}
-        found = []
+        since: dict[tuple[object, ...], float] = {}
+        found: list[ClaimedPartition] = []
         for one in contended:
             if one["type"] in _STAND_BY:
                 continue
@@ -37,7 +39,7 @@ class Lasting:
         return found
 
 
-def circles(contended: Sequence[Mapping[str, Any]]) -> list[list[str]]:
+def circles(contended: Sequence[ClaimedPartition]) -> list[list[str]]:
     """The sessions that wait for one another in a circle. Each circle begins with its lowest session id and
     follows who waits for whom."""
     waits: dict[str, set[str]] = {}

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from quorate.router.client.client import Client, attach
 from quorate.router.links.link import ByteLink
+from quorate.router.wire.status import Node
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.gate.gate import ITSELF
+from quorate.shards.frontends.monitoring.dashboard.health import Reason
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview, Sections, changes, whole
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
@@ -66,7 +68,7 @@ class Console:
         self._viewers: Final[set[Viewer]] = set()
         self._wanted = trio.Event()
         """Set while there is something to do."""
-        self._observer: Final = Observer(self.ids.shorten_all)
+        self._observer: Final = Observer(self.ids)
         self._looked_s = -math.inf
         self._client: Client | None = None
         self._opened: trio.Event = trio.Event()
@@ -106,15 +108,14 @@ class Console:
         finally:
             self._viewers.discard(viewer)
 
-    async def health(self) -> Sequence[Mapping[str, Any]]:
+    async def health(self) -> Sequence[Reason]:
         """The reasons that ``quorate status`` would give; none if the nodes cannot be asked in time."""
         if trio.current_time() >= self._looked_s + FRESH_S:
             with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.viewing() as viewer:
                 await viewer.next()
             if limit.cancelled_caught:
                 return ()
-        found: Sequence[Mapping[str, Any]] = self._overview.sections["health"]
-        return found
+        return self._overview.health
 
     def acting(self, caller: Caller) -> AbstractAsyncContextManager[Client]:
         """A client that may do what ``caller`` may. The audit log has the caller's name."""
@@ -147,11 +148,16 @@ class Console:
         engine = self._node.engine
         shard_map = engine.shard_map
         infos = () if shard_map is None else sorted(shard_map.nodes.values(), key=lambda info: info.id)
-        nodes = [{"node": int(info.id), "name": info.name, "client": info.client_address} for info in infos]
-        up = engine.forwarding.connected_peers
-        connected = [int(info.id) for info in infos if info.id == engine.node or info.id in up]
+        peers = engine.forwarding.connected_peers
+        nodes: list[Node] = [
+            {
+                "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
+                "connected": info.id == engine.node or info.id in peers,
+            } for info in infos
+        ]
+        connected = [node["node"] for node in nodes if node["connected"]]
         limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)
         observed = await self._observer.look(client, connected, limit_s)
         # A node may have gone while the others answered.
-        connected = [node for node in connected if node == engine.node or node in up]
-        return self._overview.take(time.time(), nodes, connected, *observed)
+        connected = [node for node in connected if node == engine.node or node in peers]
+        return self._overview.take(time.time(), nodes, connected, observed)

@@ -10,12 +10,15 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
+from quorate.router.wire.answers import Cluster, ClusterMember, DiskSpace
+from quorate.router.wire.status import Alarm, Backup, Database, Difference
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.engine.balancing.rules import Rule
 from quorate.shards.frontends.monitoring.dashboard.blocking import LASTING_S
 from quorate.shards.frontends.monitoring.dashboard.releases import older_nodes, process_levels
+from quorate.shards.frontends.monitoring.rates import GroupLoad, NodeLoad
 from quorate.shards.replica.system.hosts import computer_of
 
 GROUPS_NAMED_MAX: Final = 6
@@ -75,6 +78,38 @@ class Reason(NamedTuple):
     """Whether it names a namespace or a primitive, which the metrics must not."""
 
 
+class NodeRow(NodeLoad):
+    """Everything known about a node: its row of the dashboard. ``NodeCondition`` explains most keys."""
+
+    state: str
+    ready: bool
+    labels: dict[str, str]
+    problems: list[list[str]]
+    warnings: list[str]
+    unreachable: dict[str, str]
+    disk: DiskSpace | None
+    connections: int | None
+    connections_max: int | None
+    dashboard: str | None
+    release: str | None
+    alarms: list[Alarm]
+    differing: list[Difference]
+    is_older: bool
+    reached_by: list[str]
+    """The nodes that say that they are connected to it."""
+    missed_by: list[str]
+    """The nodes that say that they are not."""
+
+
+class Settings(TypedDict, total=False):
+    """Settings of the cluster that may need attention."""
+
+    backup: Backup | None
+    full: dict[str, list[str]]
+    unused_level: int | None
+    """A feature level that all nodes know, but that the cluster does not use yet."""
+
+
 class Copies(NamedTuple):
     """What is wrong with the replicas of groups."""
 
@@ -95,16 +130,13 @@ def longest_part(call: Mapping[str, Any]) -> str:
 
 
 def reasons(
-    own: str, nodes: Sequence[Mapping[str, Any]], groups: Sequence[Mapping[str, Any]],
-    leaderless: Sequence[int], cluster: Mapping[str, Any] | None, circles: int,
-    settings: Mapping[str, Any] = MappingProxyType({}), slow: Iterable[Mapping[str, Any]] = (),
-    database: Mapping[str, Any] | None = None, copies: Copies | None = None,
+    own: str, nodes: Sequence[NodeRow], *, groups: Sequence[GroupLoad] = (), leaderless: Sequence[int] = (),
+    cluster: Cluster | None = None, circles: int = 0, settings: Settings | None = None,
+    slow: Iterable[Mapping[str, Any]] = (), database: Database | None = None, copies: Copies | None = None,
 ) -> list[Reason]:
-    """All reasons, the worst first. ``own``: the node that shows the page. ``leaderless``: the groups without
-    a leader. ``cluster``: what the leader of group 0 says, or None if it does not answer.
-    ``settings``: the last ``backup``, the namespaces that are ``full``, and the ``unused_level`` that all
-    nodes know. ``slow``: the slow calls of the last minute. ``database``: that of the status, if one keeps
-    the cluster's data."""
+    """All reasons, the worst first. ``own`` names the node that answers. ``cluster`` is None if the leader of
+    group 0 does not answer. ``circles`` counts suspected deadlocks, and ``slow`` has the slow calls of the
+    last minute."""
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
     found = [] if database is None else [*_about_database(database), *_about_processes(database)]
     copies = copies or Copies()
@@ -121,7 +153,7 @@ def reasons(
         found += _about_changes(cluster, database is not None)
         if database is None:
             found += [*_about_lost(cluster, leaderless), *_about_zones(cluster["nodes"])]
-    found += _about_settings(settings, "nodes" if database is None else "processes")
+    found += _about_settings(settings or {}, "nodes" if database is None else "processes")
     election_s = 0 if cluster is None else cluster.get("election_s", 0)
     found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE, election_s)
     if all(reason.weight == "info" for reason in found):
@@ -130,9 +162,9 @@ def reasons(
     return sorted(dict.fromkeys(found), key=lambda reason: order.index(reason.weight))
 
 
-def _unexplained(own: str, nodes: Sequence[Mapping[str, Any]], incomplete: Sequence[int]) -> list[Reason]:
+def _unexplained(own: str, nodes: Sequence[NodeRow], incomplete: Sequence[int]) -> list[Reason]:
     """Why ``status`` fails, if no other reason tells."""
-    if any(node["name"] == own and not node.get("ready", True) for node in nodes):
+    if any(node["name"] == own and not node["ready"] for node in nodes):
         more = "It may be starting, or cut off from other nodes: ask another."
         return [Reason("warning", "The node that answers is not ready.", more, "nodes")]
     if incomplete:
@@ -141,13 +173,13 @@ def _unexplained(own: str, nodes: Sequence[Mapping[str, Any]], incomplete: Seque
     return []
 
 
-def _about_behind(nodes: Sequence[Mapping[str, Any]], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
+def _about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
     """Nodes that do not catch up, unless they say why, or a cut link does."""
     return [
         Reason(
             "warning", f"{node['name']} is not catching up: {_groups(behind[node['name']]).lower()}.",
             "Check its disk, and that its network passes large packets. Stop no other node.", "groups",
-        ) for node in nodes if node["name"] in behind and not node["problems"] and not node.get("missed_by")
+        ) for node in nodes if node["name"] in behind and not node["problems"] and not node["missed_by"]
     ]
 
 
@@ -160,7 +192,7 @@ def _about_rules(misplaced: Mapping[str, Sequence[int]]) -> list[Reason]:
     ]
 
 
-def _about_database(database: Mapping[str, Any]) -> list[Reason]:
+def _about_database(database: Database) -> list[Reason]:
     found = []
     if database["lost_writes"]:
         found.append(Reason("bad", "The database has lost writes.", _sentence(database["lost_writes"])))
@@ -180,7 +212,7 @@ def _about_database(database: Mapping[str, Any]) -> list[Reason]:
     return found
 
 
-def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
+def _about_processes(database: Database) -> list[Reason]:
     found, processes = [], database["processes"]
     if not database["standbys"]:
         is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
@@ -218,18 +250,18 @@ def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
     return found
 
 
-def _is_reached(node: Mapping[str, Any], own: str) -> bool:
+def _is_reached(node: NodeRow, own: str) -> bool:
     """Whether other nodes are connected to a node that ``own`` cannot reach."""
-    return own in node.get("missed_by", ()) and bool(node["reached_by"])
+    return own in node["missed_by"] and bool(node["reached_by"])
 
 
-def _about_links(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     up = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
     causes = {
         (node["name"], peer): _cause(why, nodes) for node in nodes
-        for peer, why in node.get("unreachable", {}).items()
+        for peer, why in node["unreachable"].items()
     }
-    missed = [(name, node["name"]) for node in nodes for name in node.get("missed_by", ())]
+    missed = [(name, node["name"]) for node in nodes for name in node["missed_by"]]
     found: dict[frozenset[str], Reason] = {}
     for one, other in (*causes, *missed):
         # A node that has taken a lost node's name has dialled that name while it replayed the log.
@@ -243,7 +275,7 @@ def _about_links(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
 
 
 def _about_away(
-    own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[str], *, is_on_database: bool, is_stuck: bool
+    own: str, nodes: Sequence[NodeRow], away: Sequence[str], *, is_on_database: bool, is_stuck: bool
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
@@ -265,7 +297,7 @@ def _about_away(
     elif away:
         named = _by_computer(away, nodes)
         is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "computer"
-        known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
+        known = {peer: why for node in nodes for peer, why in node["unreachable"].items()}
         causes = [known[name] for name in named if name in known][:CAUSES_MAX]
         it, its = ("it", "its") if is_one else ("them", "their")
         commands = ", ".join(f"`quorate member replace {name}`" for name in named[:CAUSES_MAX])
@@ -284,9 +316,9 @@ def _about_away(
     return found
 
 
-def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     found = []
-    older = _by_computer([node["name"] for node in nodes if node.get("is_older")], nodes)
+    older = _by_computer([node["name"] for node in nodes if node["is_older"]], nodes)
     if older:
         found.append(Reason(
             "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
@@ -303,7 +335,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
                 ))
             elif name != "groups":  # Those are listed with the groups.
                 found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
-        for warning in node.get("warnings", ()):
+        for warning in node["warnings"]:
             found.append(Reason("warning", f"{node['name']}: {warning}.", "", "nodes"))
         disk = node["disk"]
         is_full = any(name == "disk" for name, _ in node["problems"])
@@ -313,9 +345,10 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
                 "warning", f"The disk of {computer} has only {share:.0f} % free.",
                 "A node whose disk is full rejects new data.", "nodes",
             ))
-        if node["connections"] and node["connections"] > CONNECTIONS_MAX * node["connections_max"]:
+        clients, clients_max = node["connections"], node["connections_max"]
+        if clients and clients_max is not None and clients > CONNECTIONS_MAX * clients_max:
             found.append(Reason(
-                "warning", f"{node['name']} has {node['connections']} of {node['connections_max']} clients.",
+                "warning", f"{node['name']} has {clients} of {clients_max} clients.",
                 "At the limit it refuses new ones.", "nodes",
             ))
         for alarm in node["alarms"]:
@@ -323,7 +356,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
                 "bad", f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
                 "Its replicas differ.", "nodes", names_data=True,
             ))
-        for one in node.get("differing", ()):
+        for one in node["differing"]:
             found.append(Reason(
                 "bad", f"The replicas of group {one['group']} differ: {one['differs']}.",
                 "What a client reads may depend on the node. To repair it, see "
@@ -332,7 +365,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
     return found
 
 
-def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]) -> list[Reason]:
+def _about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> list[Reason]:
     found = []
     if leaderless:
         one = len(leaderless) == 1
@@ -348,7 +381,7 @@ def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]
     return found
 
 
-def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Reason]:
+def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
     found = []
     if cluster["paused"]:
         effect = "Slots are not evened out" if is_on_database else "Lost replicas are not replaced"
@@ -370,10 +403,10 @@ def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Rea
     return found
 
 
-def _about_zones(nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
     """Computers without a zone, if others have one."""
     hosts = [node for node in nodes if node["state"] != "lost" and computer_of(node["name"]) == node["name"]]
-    without = [node["name"] for node in hosts if not node.get("labels", {}).get(ZONE)]
+    without = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
     if len(without) in (0, len(hosts)):
         return []
     return [Reason(
@@ -382,7 +415,7 @@ def _about_zones(nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
     )]
 
 
-def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[Reason]:
+def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     """Nodes that are given up, and whose replicas no other node can take."""
     if leaderless:  # Groups without a majority cannot replace replicas.
         return [
@@ -416,12 +449,12 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
     return found
 
 
-def _has_lost_its_name(node: Mapping[str, Any]) -> bool:
+def _has_lost_its_name(node: NodeRow | ClusterMember) -> bool:
     """Whether the cluster has renamed a lost node, since a new one has taken its name."""
-    return bool(node["name"].endswith(f".{node.get('node')}"))
+    return node["name"].endswith(f".{node['node']}")
 
 
-def _about_settings(settings: Mapping[str, Any], members: str) -> list[Reason]:
+def _about_settings(settings: Settings, members: str) -> list[Reason]:
     found = []
     if settings.get("unused_level") is not None:
         found.append(Reason(
@@ -471,7 +504,7 @@ def _about_slow(
     return reasons
 
 
-def _by_computer(names: Sequence[str], nodes: Sequence[Mapping[str, Any]]) -> list[str]:
+def _by_computer(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
     """Some names of ``nodes``. If all nodes of a computer are among them, its name stands for them."""
     partly = {computer_of(node["name"]) for node in nodes if node["name"] not in names}
     return list(dict.fromkeys(name if computer_of(name) in partly else computer_of(name) for name in names))
@@ -484,7 +517,7 @@ def _groups(numbers: Sequence[int]) -> str:
     return f"{len(numbers)} groups ({named}{' …' if len(numbers) > GROUPS_NAMED_MAX else ''})"
 
 
-def _cause(why: str, nodes: Sequence[Mapping[str, Any]]) -> str:
+def _cause(why: str, nodes: Sequence[NodeRow]) -> str:
     """Why a peer is not connected, as a sentence. A node's name keeps its spelling."""
     is_named = any(why.startswith(f"{node['name']} ") for node in nodes)
     return f"{why.removesuffix('.')}." if is_named else _sentence(why)

@@ -5,10 +5,19 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Mapping, Sequence
 from typing import Any, Final
 
+from quorate.router.wire.answers import ClusterMember, JournalPage, NodeCondition, NodeObservation
+from quorate.router.wire.status import Database, Node
 from quorate.shards.engine.balancing.rules import Rule
 from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circles
 from quorate.shards.frontends.monitoring.dashboard.events import Feed
-from quorate.shards.frontends.monitoring.dashboard.health import SLOW_S, Copies, reasons
+from quorate.shards.frontends.monitoring.dashboard.health import (
+    SLOW_S,
+    Copies,
+    NodeRow,
+    Reason,
+    Settings,
+    reasons,
+)
 from quorate.shards.frontends.monitoring.dashboard.load import Load
 from quorate.shards.frontends.monitoring.dashboard.progress import ReplicaProgress
 from quorate.shards.frontends.monitoring.dashboard.releases import (
@@ -17,8 +26,8 @@ from quorate.shards.frontends.monitoring.dashboard.releases import (
     process_levels,
     unused_level,
 )
-from quorate.shards.frontends.monitoring.observer import is_unfit
-from quorate.shards.frontends.monitoring.rates import as_processes, database_of, frame
+from quorate.shards.frontends.monitoring.observer import Observed, is_unfit
+from quorate.shards.frontends.monitoring.rates import NodeLoad, Statuses, as_processes, database_of, frame
 
 SLOW_MAX: Final = 200
 PATIENCE_S: Final = 5.0
@@ -39,13 +48,13 @@ class Overview:
     def __init__(self, own: str) -> None:
         """``own``: the name of the node that serves the dashboard."""
         self._own = own
-        self._database: Mapping[str, Any] | None = None
+        self._database: Database | None = None
         """What the active process said last about the database; None for a Raft cluster."""
-        self._answers: Final[dict[int, tuple[float, Mapping[str, Any]]]] = {}
+        self._answers: Final[dict[int, tuple[float, NodeObservation]]] = {}
         """The last answer of each node, and when it came."""
-        self._members: Mapping[int, Mapping[str, Any]] = {}
+        self._members: Mapping[int, ClusterMember] = {}
         """What the leader of group 0 said last about each node."""
-        self._before: dict[int, Mapping[str, Any]] = {}
+        self._before: Statuses = {}
         self._before_s = 0.0
         self._load: Final = Load()
         self._feed: Final = Feed()
@@ -55,19 +64,18 @@ class Overview:
         self._slow_next = 0
         self.sections: Sections = {}
         """The latest state of all sections."""
+        self.health: Sequence[Reason] = ()
         self.led: Mapping[int, bool] = {}
         """Every group of the cluster, and whether it has a leader, as far as a node knows."""
         self.incomplete: Sequence[int] = ()
         """The groups that might stop if a computer stops now."""
 
     def take(
-        self, now_s: float, nodes: Sequence[Mapping[str, Any]], connected: Container[int],
-        new: Mapping[int, Mapping[str, Any]], cluster: Mapping[str, Any] | None,
-        contended: Sequence[Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+        self, now_s: float, nodes: Sequence[Node], connected: Container[int], observed: Observed
     ) -> Sections:
-        """Takes the nodes of the cluster, those that are connected, the answer of each that gave one, what
-        the leader of group 0 says, the contended partitions, and the nodes of each group's replicas. Returns
+        """Takes the nodes of the cluster, the ids of the connected ones, and their latest answers. Returns
         the new state of all sections."""
+        new, cluster, replicas = observed.answers, observed.cluster, observed.replicas
         self._answers.update((node, (now_s, answer)) for node, answer in new.items())
         # A node may be too busy to answer at once.
         answers = {
@@ -88,19 +96,16 @@ class Overview:
             self._members = {node["node"]: node for node in cluster["nodes"]}
         levels = known_levels(nodes, statuses)
         older, links = older_nodes(levels), _links(statuses)
-        shown = [
-            _node(
-                # An older release may not know the question.
-                {**row, "up": row["up"] or (row["node"] in older and row["node"] in connected)},
-                answers.get(row["node"]), self._members.get(row["node"]), is_older=row["node"] in older,
-            ) | {
-                "reached_by": [names[node] for node in names if links.get((node, row["node"]))],
-                "missed_by": [names[node] for node in names if links.get((node, row["node"])) is False],
-            } for row in page["nodes"]
-        ]
+        shown = []
+        for row in page["nodes"]:
+            node = row["node"]
+            if node in older and node in connected:
+                row["up"] = True  # An older release may not know the request `observe`.
+            peers = [(name, links[other, node]) for other, name in names.items() if (other, node) in links]
+            shown.append(_node(row, answers.get(node), self._members.get(node), peers, node in older))
         if database is not None:
             levels = process_levels(database)
-        waiting = dict(pair for answer in answers.values() for pair in answer["waiting"])
+        waiting = {group: calls for answer in answers.values() for group, calls in answer["waiting"]}
         groups = {
             row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
         }
@@ -118,13 +123,15 @@ class Overview:
             for group in leaderless if cluster is None or group in replicas
         )
         behind = {names[node]: its for node, its in stuck.items()}
-        copies = Copies(misplaced, self.incomplete, is_stuck, behind)
-        settings = {
-            **_settings(answers.values()),
-            "unused_level": unused_level(levels, None if cluster is None else cluster.get("level")),
-        }
+        settings = _settings(answers.values())
+        settings["unused_level"] = unused_level(levels, None if cluster is None else cluster["level"])
         slow = [call for call in self._slow.values() if now_s - call["at"] < SLOW_S]
-        locked = circles(self._lasting.of(now_s, contended))
+        locked = circles(self._lasting.of(now_s, observed.contended))
+        self.health = reasons(
+            self._own, shown, groups=page["groups"], leaderless=leaderless, cluster=cluster,
+            circles=len(locked), settings=settings, slow=slow, database=database,
+            copies=Copies(misplaced, self.incomplete, is_stuck, behind),
+        )
         self.sections = {
             "own": self._own,
             "cluster": {
@@ -134,22 +141,15 @@ class Overview:
                 "moves": [] if cluster is None else cluster["moves"],
                 "map_version": max((status["map_version"] or 0 for status in statuses.values()), default=0),
             },
-            "health": [
-                reason._asdict() for reason in reasons(
-                    self._own, shown, page["groups"], leaderless, cluster, len(locked), settings, slow,
-                    database, copies,
-                )
-            ],
+            "health": [reason._asdict() for reason in self.health],
             "nodes": shown, "groups": groups, "load": self._load.shown(now_s),
             "events": dict(self._feed.shown), "slow": dict(self._slow),
-            "contended": list(contended), "circles": locked,
+            "contended": list(observed.contended), "circles": locked,
             **({} if database is None else {"database": database}),
         }
         return self.sections
 
-    def _remember(
-        self, now_s: float, name: str, names: Mapping[int, str], journal: Mapping[str, Any]
-    ) -> None:
+    def _remember(self, now_s: float, name: str, names: Mapping[int, str], journal: JournalPage) -> None:
         self._load.add(now_s, journal["seconds"])
         self._feed.add(now_s, name, journal["events"], names, is_own=name == self._own)
         for line in journal["slow"]:
@@ -163,7 +163,7 @@ class Overview:
             del self._slow[min(self._slow, key=lambda number: self._slow[number]["at"])]
 
 
-def _settings(answers: Collection[Mapping[str, Any]]) -> Mapping[str, Any]:
+def _settings(answers: Collection[NodeObservation]) -> Settings:
     """What every node knows of the last backup and of quotas, from the one that knows the latest. Without a
     schedule, an old failure means nothing."""
     latest = max(answers, key=lambda answer: answer["status"]["map_version"] or 0, default=None)
@@ -176,8 +176,7 @@ def _settings(answers: Collection[Mapping[str, Any]]) -> Mapping[str, Any]:
 
 
 def _led(
-    statuses: Mapping[int, Mapping[str, Any]], connected: Container[int],
-    replicas: Mapping[int, Sequence[int]],
+    statuses: Statuses, connected: Container[int], replicas: Mapping[int, Sequence[int]]
 ) -> dict[int, bool]:
     """Whether each group has a leader. A node that leads it may be too busy to answer, so the word of its
     followers counts, too. A group of which no node tells has none if all its nodes are down."""
@@ -191,17 +190,16 @@ def _led(
     return dict(sorted({**found, **seen}.items()))
 
 
-def _links(statuses: Mapping[int, Mapping[str, Any]]) -> dict[tuple[int, int], bool]:
+def _links(statuses: Statuses) -> dict[tuple[int, int], bool]:
     """For each node that has answered, and each other node: whether the first is connected to the second."""
     return {
-        (node, one["node"]): bool(one["connected"])
-        for node, status in statuses.items() for one in status.get("nodes", ()) if one["node"] != node
+        (node, one["node"]): one["connected"]
+        for node, status in statuses.items() for one in status["nodes"] if one["node"] != node
     }
 
 
 def _incomplete(
-    statuses: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
-    links: Mapping[tuple[int, int], bool],
+    statuses: Statuses, replicas: Mapping[int, Sequence[int]], links: Mapping[tuple[int, int], bool]
 ) -> list[int]:
     """The groups whose replicas are not all there, connected and up to date. A replica is also behind if it
     lacks entries that another one has cut from its log: they may be few, but large. Every link counts, not
@@ -223,7 +221,7 @@ def _incomplete(
     ]
 
 
-def _misplaced(statuses: Mapping[int, Mapping[str, Any]]) -> dict[str, list[int]]:
+def _misplaced(statuses: Statuses) -> dict[str, list[int]]:
     """By rule: the groups that break it, as their leaders say."""
     found: dict[str, set[int]] = {}
     for status in statuses.values():
@@ -233,33 +231,37 @@ def _misplaced(statuses: Mapping[int, Mapping[str, Any]]) -> dict[str, list[int]
 
 
 def _at_risk(
-    answers: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+    answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]],
     misplaced: Mapping[str, Sequence[int]],
 ) -> list[int]:
     """The groups that cannot spare a computer although their replicas are up to date."""
     unfit = {node for node, answer in answers.items() if is_unfit(answer)}
     return [
         *misplaced.get(Rule.HOSTS, ()), *misplaced.get(Rule.COPIES, ()),
-        *(group for answer in answers.values() for group in answer["status"].get("changing", ())),
+        *(group for answer in answers.values() for group in answer["status"].get("changing", [])),
         *(group for group, nodes in replicas.items() if not unfit.isdisjoint(nodes)),
     ]
 
 
 def _node(
-    row: Mapping[str, Any], answer: Mapping[str, Any] | None, member: Mapping[str, Any] | None, *,
-    is_older: bool,
-) -> dict[str, Any]:
-    known: Mapping[str, Any] = {} if answer is None else answer
-    status: Mapping[str, Any] = known.get("status", {})
+    row: NodeLoad, answer: NodeObservation | None, member: ClusterMember | None,
+    peers: Sequence[tuple[str, bool]], is_older: bool,
+) -> NodeRow:
+    """``peers``: the name of each other node that has answered, and whether it is connected to this one."""
+    told: NodeCondition = {} if answer is None else answer
+    status = None if answer is None else answer["status"]
     return {
         **row,
         "state": "active" if member is None else member["state"],
-        "ready": status.get("ready", True), "labels": {} if member is None else member["labels"],
-        "problems": known.get("problems", []), "warnings": known.get("warnings", []),
-        "unreachable": known.get("unreachable", {}), "disk": known.get("disk"),
-        "connections": known.get("connections"), "connections_max": known.get("connections_max"),
-        "dashboard": known.get("dashboard"), "release": known.get("release"),
-        "alarms": status.get("alarms", []), "differing": status.get("differing", []), "is_older": is_older,
+        "ready": status is None or status["ready"], "labels": {} if member is None else member["labels"],
+        "problems": told.get("problems", []), "warnings": told.get("warnings", []),
+        "unreachable": told.get("unreachable", {}), "disk": told.get("disk"),
+        "connections": told.get("connections"), "connections_max": told.get("connections_max"),
+        "dashboard": told.get("dashboard"), "release": told.get("release"),
+        "alarms": [] if status is None else status.get("alarms", []),
+        "differing": [] if status is None else status.get("differing", []), "is_older": is_older,
+        "reached_by": [name for name, is_up in peers if is_up],
+        "missed_by": [name for name, is_up in peers if not is_up],
     }
 
 
@@ -272,10 +274,10 @@ def changes(before: Sections, now: Sections) -> Sections:
         if name not in KEYED:
             found[name] = section
             continue
-        former = before.get(name, {})
+        previous = before.get(name, {})
         found[name] = {
-            "rows": {key: row for key, row in section.items() if former.get(key) != row},
-            "gone": [key for key in former if key not in section],
+            "rows": {key: row for key, row in section.items() if previous.get(key) != row},
+            "gone": [key for key in previous if key not in section],
         }
     return found
 

@@ -6,10 +6,10 @@ committed at an earlier one.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.primitives.wire.limits import ELECTION_MS
+from quorate.shards.frontends.monitoring.rates import Statuses, furthest_commits
 
 TIMEOUTS: Final = 4
 """A replica is stuck after so many election timeouts."""
@@ -28,14 +28,11 @@ class ReplicaProgress:
         """By node and group."""
         self._first_s: float | None = None
 
-    def take(self, now_s: float, statuses: Mapping[int, Mapping[str, Any]]) -> None:
+    def take(self, now_s: float, statuses: Statuses) -> None:
         """Takes the statuses that nodes have just sent."""
         if self._first_s is None:
             self._first_s = now_s
-        committed: dict[int, int] = {}
-        for status in statuses.values():
-            for one in status["groups"]:
-                committed[one["group"]] = max(one["commit"], committed.get(one["group"], 0))
+        committed = furthest_commits(statuses)
         debts = {}
         for node, status in statuses.items():
             for one in status["groups"]:

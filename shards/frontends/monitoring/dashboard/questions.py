@@ -12,10 +12,11 @@ import trio
 from quorate.primitives.registry import names
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import ClaimedPartition, PrimitiveDescription, Registration, SessionClient
 from quorate.shards.frontends.monitoring.dashboard.session_ids import DIGITS, SessionIds
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 from quorate.shards.frontends.monitoring.observer import add_names, claims_to, clients_of
-from quorate.shards.frontends.monitoring.sessions import merged, registrations
+from quorate.shards.frontends.monitoring.sessions import SessionRow, merged, registrations
 
 NAMES_MAX: Final = 200
 SESSIONS_MAX: Final = 500
@@ -36,7 +37,7 @@ class Questions:
         self._client: Final = client
         self._ids: Final = ids
 
-    async def primitives(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def primitives(self, arguments: Mapping[str, object]) -> object:
         """The first names of ``namespace`` that begin with ``prefix`` and have the type ``type``."""
         client = await self._client()
         found = []
@@ -55,12 +56,12 @@ class Questions:
             "names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values()),
         }
 
-    async def primitive(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def primitive(self, arguments: Mapping[str, object]) -> object:
         """``namespace`` and ``name``: the primitive, who holds it and who waits."""
         client = await self._client()
         namespace, name = _text(arguments, "namespace"), _text(arguments, "name")
         try:
-            answer = await client.admin("primitive-info", name, namespace)
+            answer: PrimitiveDescription | None = await client.admin("primitive-info", name, namespace)
         except ValueError as error:
             raise WrongQuestion(str(error)) from None
         if answer is None:
@@ -74,24 +75,23 @@ class Questions:
             "partitions": answer["partitions"], "size": size, "claims": claims,
         }
 
-    async def group(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def group(self, arguments: Mapping[str, object]) -> object:
         """``group``: what its leader says about it."""
         number = _text(arguments, "group")
         if not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
             raise WrongQuestion(f"{number!r} is not the number of a group")
-        answer: dict[str, Any] = await (await self._client()).admin("group", int(number))
-        return answer
+        return await (await self._client()).admin("group", int(number))
 
-    async def slots(self, arguments: Mapping[str, Any]) -> list[list[int]]:
+    async def slots(self, arguments: Mapping[str, object]) -> list[list[int]]:
         """The map of the slots: how many follow one another in the same group, and the group."""
         shard_map = await (await self._client()).shard_map()
         return [[sum(1 for _ in run), int(group)] for group, run in groupby(shard_map.owners)]
 
-    async def sessions(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def sessions(self, arguments: Mapping[str, object]) -> object:
         """``id``: the beginning of session ids. Some sessions, those that hold the most first."""
         client = await self._client()
         beginning = _text(arguments, "id").lower()
-        found: list[dict[str, Any]] = []
+        found: list[Registration] = []
         is_whole = True
         async with aclosing(registrations(client, client.admin)) as every:
             async for one in every:
@@ -100,20 +100,18 @@ class Questions:
                 if len(found) == SESSIONS_MAX:
                     is_whole = False
                     break
-        sessions = sorted(merged(found), key=lambda one: (-one["holdings"], one["id"]))
-        self._ids.shorten_all(sessions, "id")
-        return {"sessions": sessions, "more": not is_whole, "clients": await self._clients(
-            client, [one["id"] for one in sessions]
-        )}
+        sessions = self._shortened(sorted(merged(found), key=lambda one: (-one["holdings"], one["id"])))
+        clients = await clients_of(client, self._ids, [one["id"] for one in sessions])
+        return {"sessions": sessions, "more": not is_whole, "clients": clients}
 
-    async def session(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def session(self, arguments: Mapping[str, object]) -> object:
         """``id``: a session, and the primitives that it holds or waits for."""
         client = await self._client()
         session = await self._ids.whole(client, _session(arguments))
         if session is None:
             return {"found": False, "sessions": [], "held": [], "clients": {}}
-        answer = await client.admin("session", session)
-        held: list[dict[str, Any]] = []
+        answer: list[Registration] = await client.admin("session", session)
+        held: list[ClaimedPartition] = []
 
         async def ask(group: int) -> None:
             held.extend(await client.admin("held", group, bytes.fromhex(session)))
@@ -123,59 +121,56 @@ class Questions:
                 nursery.start_soon(ask, group)
         await add_names(client, held)
         for one in held:
-            self._ids.shorten_all(one["claims"], "session")
+            self._ids.shorten_all(one["claims"])
         others = {claim["session"] for one in held for claim in one["claims"]}
-        registered = merged(answer)
-        self._ids.shorten_all(registered, "id")
         return {
-            "found": bool(answer), "sessions": registered, "held": held,
-            "clients": await self._clients(client, others | {self._ids.shorten(session)}),
+            "found": bool(answer), "sessions": self._shortened(merged(answer)), "held": held,
+            "clients": await clients_of(client, self._ids, others | {self._ids.shorten(session)}),
         }
 
-    async def clients(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def clients(self, arguments: Mapping[str, object]) -> dict[str, SessionClient]:
         """``ids``, parted by commas: what the clients of these sessions call themselves."""
         ids = [_session({"id": one}) for one in _text(arguments, "ids").split(",") if one]
-        return await self._clients(await self._client(), ids)
+        return await clients_of(await self._client(), self._ids, ids)
 
-    async def _clients(self, client: Client, sessions: Iterable[str]) -> dict[str, Any]:
-        return await clients_of(client, self._ids, sessions)
+    def _shortened(self, sessions: Iterable[SessionRow]) -> list[SessionRow]:
+        return [{**one, "id": self._ids.shorten(one["id"])} for one in sessions]
 
     # --- Changes: with a client of whoever asks -------------------------------------------------------
 
-    async def move_leader(self, client: Client, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def move_leader(self, client: Client, arguments: Mapping[str, object]) -> object:
         """``group`` and ``node``, both numbers: waits until that node leads."""
         group, node = _number(arguments, "group"), _number(arguments, "node")
         return {"moved": await move_leadership(client, client.admin, group, node)}
 
-    async def move_slots(self, client: Client, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def move_slots(self, client: Client, arguments: Mapping[str, object]) -> object:
         """``first``, ``last`` and ``group``: begins to move these slots there."""
         first, last = _number(arguments, "first"), _number(arguments, "last")
         if not first <= last < SLOTS:
             raise WrongQuestion(f"{first}-{last} are no slots: they go from 0 to {SLOTS - 1}")
-        answer: dict[str, Any] = await client.admin("slot-move", _number(arguments, "group"), first, last)
-        return answer
+        return await client.admin("slot-move", _number(arguments, "group"), first, last)
 
-    async def end_session(self, client: Client, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    async def end_session(self, client: Client, arguments: Mapping[str, object]) -> object:
         """``id``: ends a session."""
         session = await self._ids.whole(await self._client(), _session(arguments))
         return {"groups": [] if session is None else await client.admin("session-end", session)}
 
 
-def _text(arguments: Mapping[str, Any], name: str) -> str:
+def _text(arguments: Mapping[str, object], name: str) -> str:
     found = arguments.get(name, "")
     if not isinstance(found, str):
         raise WrongQuestion(f"{name} must be a text, not {found!r}")
     return found
 
 
-def _number(arguments: Mapping[str, Any], name: str) -> int:
+def _number(arguments: Mapping[str, object], name: str) -> int:
     found = arguments.get(name)
     if type(found) is not int or not 0 <= found < 10**_DIGITS_MAX:
         raise WrongQuestion(f"{name} must be a whole number, not {found!r}")
     return found
 
 
-def _session(arguments: Mapping[str, Any]) -> str:
+def _session(arguments: Mapping[str, object]) -> str:
     found = _text(arguments, "id").lower()
     if len(found) != DIGITS or set(found) - set("0123456789abcdef"):
         raise WrongQuestion(f"{found!r} is not the beginning of a session id: expected {DIGITS} digits")

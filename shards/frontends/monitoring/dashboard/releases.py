@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+
+from quorate.router.wire.status import Database, Node
+from quorate.shards.frontends.monitoring.rates import Statuses
 
 
-def known_levels(
-    nodes: Sequence[Mapping[str, Any]], statuses: Mapping[int, Mapping[str, Any]]
-) -> dict[int, int | None]:
+def known_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
     """By node: the highest feature level that its release knows; 0 if the release is too old to tell, and
     None if nobody knows. ``nodes``: those of the cluster, as one node sees them. ``statuses``: the status of
     each node that answered."""
     levels: dict[int, int | None] = {node["node"]: node.get("level") for node in nodes}
     for node, status in statuses.items():
-        rows = {row["node"]: row for row in status.get("nodes", ())}
-        levels[node] = rows.get(node, {}).get("level") or levels.get(node) or 0
+        reported = {row["node"]: row.get("level") for row in status["nodes"]}
+        levels[node] = reported.get(node) or levels.get(node) or 0
     return levels
 
 
-def process_levels(database: Mapping[str, Any]) -> dict[int, int | None]:
+def process_levels(database: Database) -> dict[int, int | None]:
     """The same for the running processes of a database, by their places in its list."""
     return {at: one["level"] for at, one in enumerate(database["processes"]) if one["state"] != "silent"}
 

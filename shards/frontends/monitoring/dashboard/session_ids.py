@@ -5,9 +5,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import aclosing
-from typing import Any, Final
+from typing import Final
 
 from quorate.router.client.client import Client
+from quorate.router.wire.answers import OfSession
 from quorate.shards.frontends.monitoring.sessions import registrations
 
 DIGITS: Final = 12
@@ -27,10 +28,10 @@ class SessionIds:
         self._whole[id[:DIGITS]] = id
         return id[:DIGITS]
 
-    def shorten_all(self, found: Iterable[dict[str, Any]], name: str) -> None:
-        """Shortens the ids that the rows have under ``name``."""
-        for one in found:
-            one[name] = self.shorten(one[name])
+    def shorten_all(self, rows: Iterable[OfSession]) -> None:
+        """Shortens the session id of each row, in place."""
+        for row in rows:
+            row["session"] = self.shorten(row["session"])
 
     async def whole(self, client: Client, shown: str) -> str | None:
         """The id that begins like this; None if there is no such session."""

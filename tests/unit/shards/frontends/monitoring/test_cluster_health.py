@@ -13,6 +13,7 @@ from quorate.ops.commands.cluster.status import check_leaders, check_replicas
 from quorate.primitives.errors import Unavailable
 from quorate.shards.frontends.monitoring.dashboard.health import Reason, reasons
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
+from quorate.shards.frontends.monitoring.observer import Observed
 
 NODES = [
     {"node": node, "name": f"n{node}", "client": f"n{node}:1", "connected": node < 3} for node in range(1, 6)
@@ -24,18 +25,18 @@ def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
     rows = [
         {
             "group": group, "role": role, "leader": leader, "term": 1, "commit": 1, "applied": 1,
-            "first": 1, "sessions": 0, "slots": 0,
+            "first": 1, "sessions": 0, "slots": 0, "snapshots": [],
         } for group, role, leader in groups
     ]
     return {
-        "status": {"cluster": "c", "map_version": 1, "groups": rows}, "waiting": [],
-        "journal": {"seconds": [], "events": [], "slow": []},
+        "status": {"cluster": "c", "map_version": 1, "ready": True, "nodes": [], "groups": rows},
+        "waiting": [], "journal": {"seconds": [], "events": [], "slow": []},
     }
 
 
 def overview(answers: Mapping[int, Any], replicas: Mapping[int, Sequence[int]]) -> Overview:
     found = Overview("n1")
-    found.take(0, NODES, {1, 2}, answers, None, [], replicas)
+    found.take(0, NODES, {1, 2}, Observed(answers, replicas=replicas))
     return found
 
 
@@ -53,7 +54,7 @@ def test_a_node_whose_name_was_taken_is_never_to_be_started_again(name: str, is_
     """Group 0 has no leader that could tell which nodes are lost."""
     found = Overview("n1")
     nodes = [*NODES[:2], {**NODES[2], "name": name}, NODES[3]]
-    found.take(0, nodes, {1, 2}, {1: answer((0, "follower", None))}, None, [], {0: (1, 3, 4)})
+    found.take(0, nodes, {1, 2}, Observed({1: answer((0, "follower", None))}, replicas={0: (1, 3, 4)}))
     (away,) = [one["text"] for one in found.sections["health"] if "not responding" in one["text"]]
     assert (name in away, "n4" in away) == (is_named, True)
 
@@ -70,7 +71,7 @@ def test_a_cut_link_is_named_at_every_node_and_no_node_may_stop_or_be_replaced(a
     for node, one in answers.items():
         one["status"]["nodes"] = [{"node": peer, "connected": peer in connected[node]} for peer in connected]
     found = Overview(f"n{asked}")
-    found.take(0, NODES[:3], connected[asked], answers, None, [], {1: (1, 2, 3)})
+    found.take(0, NODES[:3], connected[asked], Observed(answers, replicas={1: (1, 2, 3)}))
     assert found.incomplete == [1]
     (reason,) = [one for one in found.sections["health"] if one["weight"] == "warning"]
     assert {"n1", "n2", "both", "up"} <= set(reason["text"].split())
@@ -93,7 +94,7 @@ def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
     """The first release tells no level, and does not know the question."""
     nodes = [{**node, "level": {1: 5, 2: 1, 3: None}.get(node["node"])} for node in NODES[:3]]
     found = Overview("n1")
-    found.take(0, nodes, {1, 2}, {1: answer((0, "leader", 1))}, None, [], {0: (1, 2, 3)})
+    found.take(0, nodes, {1, 2}, Observed({1: answer((0, "leader", 1))}, replicas={0: (1, 2, 3)}))
     health = {reason["text"]: reason["weight"] for reason in found.sections["health"]}
     assert health == {"n2 runs an older release.": "info", "n3 is not responding.": "warning"}
 
@@ -107,7 +108,7 @@ def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
         nodes = [{**node, "level": known} for node, known in zip(NODES, levels, strict=False)]
         found = Overview("n1")
         answers = {1: answer((0, "leader", 1)), 2: answer((0, "follower", 1))}
-        found.take(0, nodes, {1, 2}, answers, {**cluster, "level": level}, [], {0: (1, 2)})
+        found.take(0, nodes, {1, 2}, Observed(answers, {**cluster, "level": level}, replicas={0: (1, 2)}))
         texts = [reason["more"] for reason in found.sections["health"]]
         assert any(text.startswith("`quorate cluster upgrade` switches") for text in texts) == is_named
 
@@ -132,7 +133,9 @@ def test_a_status_that_fails_does_not_call_the_cluster_healthy() -> None:
     unready = answer((0, "follower", 2))
     unready["status"]["ready"] = False
     found = Overview("n1")
-    found.take(0, NODES[:2], {1, 2}, {1: unready, 2: answer((0, "leader", 2))}, None, [], {0: (1, 2)})
+    found.take(
+        0, NODES[:2], {1, 2}, Observed({1: unready, 2: answer((0, "leader", 2))}, replicas={0: (1, 2)})
+    )
     assert [one["text"] for one in found.sections["health"]] == ["The node that answers is not ready."]
 
 
@@ -144,7 +147,9 @@ def test_a_group_that_is_not_in_place_is_named(told, weight, may_stop) -> None:
     leader = answer((1, "leader", 2))
     leader["status"].update(told)
     found = Overview("n1")
-    found.take(0, NODES[:2], {1, 2}, {1: answer((1, "follower", 2)), 2: leader}, None, [], {1: (1, 2)})
+    found.take(
+        0, NODES[:2], {1, 2}, Observed({1: answer((1, "follower", 2)), 2: leader}, replicas={1: (1, 2)})
+    )
     [reason] = found.sections["health"]
     assert (reason["weight"], reason["text"][:8], not found.incomplete) == (weight, "Group 1:", may_stop)
 
@@ -156,7 +161,7 @@ def test_a_replica_must_reach_what_was_committed_a_while_ago(reached, is_stuck) 
         leader, follower = answer((1, "leader", 1)), answer((1, "follower", 1))
         leader["status"]["groups"][0].update(commit=commit, applied=commit)
         follower["status"]["groups"][0].update(commit=applied, applied=applied)
-        found.take(now_s, NODES[:2], {1, 2}, {1: leader, 2: follower}, None, [], {1: (1, 2)})
+        found.take(now_s, NODES[:2], {1, 2}, Observed({1: leader, 2: follower}, replicas={1: (1, 2)}))
     assert found.incomplete == found.progress.unproven == [1] * is_stuck
     assert [one["text"] for one in found.sections["health"]] == ["n2 is not catching up: group 1."] * is_stuck
 
@@ -175,7 +180,8 @@ def test_no_replacement_is_advised_for_a_node_that_a_group_needs_for_its_majorit
 
 NODE: dict[str, Any] = {
     "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "disk": None, "connections": 1,
-    "connections_max": 100,
+    "connections_max": 100, "node": 1, "ready": True, "labels": {}, "warnings": [], "unreachable": {},
+    "differing": [], "is_older": False, "reached_by": [], "missed_by": [],
 }
 
 
@@ -189,7 +195,7 @@ def test_a_preferred_zone_without_nodes_is_named(zone, count) -> None:
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 1, "nodes": [{**NODE, "labels": {"zone": "east"}}], "leader_zone": zone,
     }
-    found = shown(reasons("n1", [NODE], [], [], cluster, 0))
+    found = shown(reasons("n1", [NODE], cluster=cluster))
     assert [text[:27] for _, text in found] == ["No node is in the zone west"] * count
 
 
@@ -203,13 +209,13 @@ def test_a_computer_without_a_zone_is_named_if_others_have_one(zones, named) -> 
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 1, "nodes": nodes,
     }
-    assert [text[:14] for _, text in shown(reasons("n1", [NODE], [], [], cluster, 0))] == named
+    assert [text[:14] for _, text in shown(reasons("n1", [NODE], cluster=cluster))] == named
 
 
 def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
     why = "cannot reach n2 at 10.0.0.2:7500: its certificate has expired"
     nodes = [{**NODE, "unreachable": {"n2": why}}, {**NODE, "name": "n2", "up": False}]
-    [(weight, text)] = shown(reasons("n1", nodes, [], [], None, 0))
+    [(weight, text)] = shown(reasons("n1", nodes))
     assert weight == "warning"
     assert text.startswith(
         "n2 is not responding. Cannot reach n2 at 10.0.0.2:7500: its certificate has expired. "
@@ -223,12 +229,12 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
     ]
     text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
     text += " Repair the network between them, and stop no node until then."
-    assert shown(reasons("n1", nodes, [], [], None, 0)) == [("warning", text)]
+    assert shown(reasons("n1", nodes)) == [("warning", text)]
 
 
 def test_warnings_of_a_node_are_passed_on() -> None:
     nodes = [{**NODE, "warnings": ["its audit log cannot be written"]}]
-    assert shown(reasons("n1", nodes, [], [], None, 0)) == [
+    assert shown(reasons("n1", nodes)) == [
         ("warning", "n1: its audit log cannot be written.")
     ]
 
@@ -236,11 +242,11 @@ def test_warnings_of_a_node_are_passed_on() -> None:
 def test_a_failed_backup_needs_attention() -> None:
     error = "quorate: cannot save /b: no space left on device"
     backup = {"node": "n2", "error": error, "saved": 1e9, "ended": 2e9}
-    [(weight, text)] = shown(reasons("n1", [NODE], [], [], None, 0, {"backup": backup}))
+    [(weight, text)] = shown(reasons("n1", [NODE], settings={"backup": backup}))
     assert weight == "warning"
     assert "failed on n2: cannot save /b: no space left on device. " in text
     assert "2001-09-09 01:46 UTC" in text
-    assert not reasons("n1", [NODE], [], [], None, 0, {"backup": {**backup, "error": None}})
+    assert not reasons("n1", [NODE], settings={"backup": {**backup, "error": None}})
 
 
 def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
@@ -253,7 +259,7 @@ def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
 
 
 def test_a_namespace_that_reached_its_quota_is_named() -> None:
-    found = shown(reasons("n1", [NODE], [], [], None, 0, {"full": {"shop": ["waiting_calls"]}}))
+    found = shown(reasons("n1", [NODE], settings={"full": {"shop": ["waiting_calls"]}}))
     assert [text.split(". ")[0] for _, text in found] == [
         "The namespace 'shop' has reached its quota of waiting calls"
     ]
@@ -261,21 +267,21 @@ def test_a_namespace_that_reached_its_quota_is_named() -> None:
 
 def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place() -> None:
     members = [
-        {"name": f"n{node}", "state": state, "replicas": 16, "connected": state != "lost"}
+        {**NODE, "name": f"n{node}", "state": state, "replicas": 16, "connected": state != "lost"}
         for node, state in enumerate(("active", "lost", "active"), start=1)
     ]
     cluster: dict[str, Any] = {
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 3, "nodes": members,
     }
-    [(weight, text)] = shown(reasons("n1", [NODE], [], [], cluster, 0))
+    [(weight, text)] = shown(reasons("n1", [NODE], cluster=cluster))
     assert (weight, text.split(".")[0]) == ("warning", "n2 is lost, and no node has taken its place")
     renamed = [members[0], {**members[1], "name": "n2.2", "node": 2}, {**members[2], "name": "n2"}]
-    [(weight, text)] = shown(reasons("n1", [NODE], [], [], {**cluster, "nodes": renamed}, 0))
+    [(weight, text)] = shown(reasons("n1", [NODE], cluster={**cluster, "nodes": renamed}))
     assert (weight, "`quorate member add`" in text) == ("warning", True)
-    joined: list[dict[str, Any]] = [*members, {"name": "n4", "state": "active", "replicas": 0}]
-    assert not reasons("n1", [NODE], [], [], {**cluster, "nodes": joined}, 0)
-    stuck = shown(reasons("n1", [NODE], [], [3], {**cluster, "nodes": joined}, 0))
+    joined: list[dict[str, Any]] = [*members, {**NODE, "name": "n4", "state": "active", "replicas": 0}]
+    assert not reasons("n1", [NODE], cluster={**cluster, "nodes": joined})
+    stuck = shown(reasons("n1", [NODE], leaderless=[3], cluster={**cluster, "nodes": joined}))
     assert [text.split(",")[0] for weight, text in stuck if weight == "warning"] == ["n2 is marked as lost"]
 
 
@@ -284,9 +290,9 @@ def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 3,
     }
-    cluster["nodes"] = [{"name": "n1", "state": "active", "replicas": 16, "connected": True}]
+    cluster["nodes"] = [{**NODE, "replicas": 16, "connected": True}]
     for left, expected in ((2, [("warning", "Each group has only 1 of 3 copies")]), (0, [])):
-        found = shown(reasons("n1", [NODE], [], [], {**cluster, "nodes_left": left}, 0))
+        found = shown(reasons("n1", [NODE], cluster={**cluster, "nodes_left": left}))
         assert [(weight, text.split(".")[0]) for weight, text in found] == expected
 
 
@@ -300,7 +306,7 @@ def slow_call(second: int, node: str, **parts: float) -> dict[str, Any]:
 def test_a_node_that_answers_slowly_is_named_with_the_cause() -> None:
     slow = [slow_call(second, "n1", queue_ms=1, sync_ms=800, replication_ms=2) for second in range(3)]
     slow += [slow_call(second, "n2", queue_ms=1, sync_ms=2, replication_ms=900) for second in range(4)]
-    assert [text.split(". ")[0] for _, text in shown(reasons("n1", [NODE], [], [], None, 0, slow=slow))] == [
+    assert [text.split(". ")[0] for _, text in shown(reasons("n1", [NODE], slow=slow))] == [
         "The disk of n1 is slow: 12 slow calls in the last minute",
         "Groups led by n2 are waiting for their followers: 16 slow calls in the last minute",
     ]
@@ -310,7 +316,7 @@ def test_neither_a_pause_nor_long_operations_nor_a_low_limit_make_a_node_slow() 
     slow = [slow_call(1, "n1", sync_ms=800) for _ in range(9)]
     slow += [slow_call(second, "n1", wait_ms=1, read_ms=900) for second in range(9)]
     slow += [slow_call(second, "n2", sync_ms=200) for second in range(9)]  # Of a node with --slow-ms 100.
-    assert not reasons("n1", [NODE], [], [], None, 0, slow=slow)
+    assert not reasons("n1", [NODE], slow=slow)
 
 
 @pytest.mark.parametrize(("election_s", "count"), [(0.5, 2), (6, 0)])
@@ -321,7 +327,7 @@ def test_round_trips_that_fit_the_election_timeout_are_not_slow(election_s, coun
     }
     slow = [slow_call(second, "n1", wait_ms=1200, read_ms=1) for second in range(3)]
     slow += [slow_call(second, "n2", sync_ms=1, replication_ms=1200) for second in range(3)]
-    found = shown(reasons("n1", [NODE], [], [], cluster, 0, slow=slow))
+    found = shown(reasons("n1", [NODE], cluster=cluster, slow=slow))
     assert ["are waiting for" in text for _, text in found] == [True] * count
 
 
@@ -333,7 +339,7 @@ def test_a_node_that_was_slow_is_healthy_again_after_a_minute() -> None:
         one["journal"]["slow"].append(line)
     found = Overview("n1")
     for now_s, is_slow in ((100, True), (150, True), (161, False)):
-        health = found.take(now_s, NODES, {1}, {1: one}, None, [], {})["health"]
+        health = found.take(now_s, NODES, {1}, Observed({1: one}))["health"]
         assert any("The disk of n1 is slow" in reason["text"] for reason in health) == is_slow
         one = answer((0, "leader", 1))
 

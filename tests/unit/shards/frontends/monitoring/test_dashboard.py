@@ -23,6 +23,7 @@ from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
+from tests.unit.shards.frontends.monitoring.test_cluster_health import NODE
 
 EVIL = "<script>alert(1)</script>\u202e\"'&"
 
@@ -245,20 +246,16 @@ def test_a_full_disk_is_an_event_and_a_reason() -> None:
         ("warning", "takes no new data: its disk is full"),
         ("good", "takes new data again: its disk has space"),
     ]
-    node = {
-        "name": "n1", "up": True, "state": "active", "problems": [["disk", "it is full"]], "alarms": [],
-        "connections": 1, "connections_max": 100, "disk": {"free_bytes": 1, "size_bytes": 100},
-    }
-    assert [reason.text for reason in reasons("n1", [node], [], [], None, 0)] == ["The disk of n1 is full."]
+    node = {**NODE, "problems": [["disk", "it is full"]], "disk": {"free_bytes": 1, "size_bytes": 100}}
+    assert [reason.text for reason in reasons("n1", [node])] == ["The disk of n1 is full."]
 
 
 def test_health_names_the_worst_first() -> None:
-    node = {
-        "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "connections": 1,
-        "connections_max": 100, "disk": {"free_bytes": 5, "size_bytes": 100},
-    }
+    node = {**NODE, "disk": {"free_bytes": 5, "size_bytes": 100}}
     groups = [{"group": 3, "leader": None, "behind": 0}, {"group": 4, "leader": "n1", "behind": 0}]
-    found = reasons("n1", [node, {**node, "name": "n2", "up": False, "disk": None}], groups, [3], None, 0)
+    found = reasons(
+        "n1", [node, {**node, "name": "n2", "up": False, "disk": None}], groups=groups, leaderless=[3]
+    )
     assert [reason.weight for reason in found] == ["bad", "warning", "warning"]
     assert found[0].text == "Group 3 has no leader."
     assert found[1].text == "n2 is not responding."

@@ -3,16 +3,19 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from quorate.ops.commands.cluster.condition import title
 from quorate.ops.commands.cluster.top_page import heading
 from quorate.primitives.levels import LEVEL
+from quorate.router.wire.status import Database
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration, Refusal
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.database import DatabaseProcess, journal_bound
 from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES
 from quorate.shards.frontends.monitoring.health import standby_checks, standby_text
+from quorate.shards.frontends.monitoring.observer import Observed
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.storage.database import full_disk
@@ -53,13 +56,18 @@ def health(database, slow=(), **fields):
     }
     said = answer((0, "leader", 4))
     said["status"] |= {"database": database, "nodes": [node]}
-    said["journal"]["slow"] = slow
-    sections = Overview("database").take(100, [node], {4}, {4: said}, cluster, [], {0: [4]})
+    said["journal"]["slow"] = list(slow)
+    sections = Overview("database").take(100, [node], {4}, Observed({4: said}, cluster, replicas={0: [4]}))
     return {reason["text"]: reason for reason in sections["health"]}
 
 
 def states(database):
     return [(one["name"], one["state"]) for one in database["processes"]]
+
+
+def test_the_description_fits_its_declared_type():
+    database = described(report("p1"))
+    assert msgspec.convert(database, Database) == database
 
 
 def test_an_active_process_with_a_standby_is_healthy_although_it_is_the_only_node():

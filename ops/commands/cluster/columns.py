@@ -1,0 +1,54 @@
+"""Cell formats and tables that several commands print."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from quorate.ops.cli.output import Column, Row
+from quorate.ops.cli.values import show_bytes, show_seconds
+from quorate.router.wire.status import Database
+
+
+def seconds(value: float | None) -> str:
+    return "-" if value is None else show_seconds(value)
+
+
+def milliseconds(value: float | None) -> str:
+    return "-" if value is None else show_seconds(value / 1000)
+
+
+def size(count: int | None) -> str:
+    return "-" if count is None else show_bytes(count)
+
+
+def moment(since_1970_s: float | None) -> str:
+    """Date and time in UTC."""
+    return "-" if since_1970_s is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since_1970_s))
+
+
+PROCESSES: Final = (
+    Column("name", title="process"), Column("address"), Column("state", title="role"),
+    Column("lag_s", seconds, "lag"), Column("release", lambda release: release or "-"), Column("level"),
+)
+_DATABASE: Final = (
+    Column("server", title="database"), Column("schema"), Column("journal_bytes", size, "journal"),
+    Column("copy_bytes", lambda count: size(count or None), "last copy"),
+    Column("commit_ms", milliseconds, "commit"), Column("commit_p99_ms", milliseconds, "p99"),
+)
+
+
+def process_rows(database: Database) -> list[Row]:
+    """The rows for ``PROCESSES``. Only standbys that report have a lag."""
+    return [
+        one if one["state"] in ("standby", "lagging") else {**one, "lag_s": None}
+        for one in database["processes"]
+    ]
+
+
+def database_tables(database: Database | None) -> list[tuple[str, Sequence[Column], Sequence[Row]]]:
+    """The tables that only a cluster on a database has, each with the kind of its rows."""
+    if database is None:
+        return []
+    return [("process", PROCESSES, process_rows(database)), ("database", _DATABASE, [database])]

@@ -1,0 +1,286 @@
+"""The types of the answers to admin requests. Each docstring begins with the operations that return it.
+
+``Client.admin`` returns ``Any``, so annotate the variable that takes its result. The rules at the top of
+``status.py`` apply here too. An answer that commands only print has no type.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NotRequired, TypedDict
+
+from quorate.router.wire.status import DatabaseKey, NodeStatus, ReplicaState
+
+# --- The cluster: shards/engine/admin/cluster_admin.py ------------------------------------------------------
+
+
+class ClusterMember(TypedDict):
+    """A node, as the leader of group 0 sees it."""
+
+    node: int
+    name: str
+    state: str
+    """``active``, ``spare``, ``leaving`` or ``lost``."""
+    connected: bool
+    replicas: int
+    leaderships: int
+    """The number of groups that it should lead."""
+    votes: bool
+    takes_over: int | None
+    labels: dict[str, str]
+    client: str
+    peer: str
+
+
+class SlotMove(TypedDict):
+    """A move of slots between two groups."""
+
+    move: int
+    source: int
+    target: int
+    slots: int
+
+
+class Timeouts(TypedDict, total=False):
+    """``timing``."""
+
+    election_s: float
+    heartbeat_s: float
+    session_timeout_min_s: float
+
+
+class Cluster(DatabaseKey, Timeouts):
+    """``cluster``: the members, the settings and the changes in progress."""
+
+    level: int
+    paused: bool
+    nodes: list[ClusterMember]
+    nodes_left: NotRequired[int]
+    """How many nodes have ever left the cluster."""
+    groups: int
+    replicas: int
+    changing_groups: int
+    moves: list[SlotMove]
+    balancing: bool
+    slots_left: int
+    """How many slots have yet to move."""
+    evening_out_slots: bool
+    emptied_groups: list[int]
+    spare_after_s: NotRequired[float]
+    leader_zone: NotRequired[str | None]
+
+
+class BalancePlan(TypedDict):
+    """``plan``."""
+
+    steps: list[str]
+    more: bool
+
+
+class MemberChange(TypedDict):
+    """``member-remove``, ``member-replace``."""
+
+    node: int
+    name: str
+    state: str
+    without_quorum: NotRequired[list[int]]
+
+
+# --- Groups and sessions: group_admin.py --------------------------------------------------------------------
+
+
+class Follower(TypedDict):
+    """A replica of a group. Only the leader knows ``match``, the last entry that the replica has."""
+
+    replica: int
+    node: int
+    match: int | None
+
+
+class GroupReport(ReplicaState):
+    """``group``, and each item of ``groups`` and ``replicas``."""
+
+    sequencer: NotRequired[int]
+    """Only with NOPaxos."""
+    log_time_ms: int
+    replicas: list[Follower]
+    needs_snapshot: list[int]
+    primitives: int
+    more_primitives: bool
+    overlay_bytes: int
+    cache_bytes: int
+
+
+class Registration(TypedDict):
+    """Each item of ``session``: a session in one group."""
+
+    group: int
+    id: str
+    number: int
+    timeout_ms: int
+    heard_ms_ago: int
+    ending: bool
+    holdings: int
+    waiting: NotRequired[int]
+
+
+class SessionPage(TypedDict):
+    """``sessions``. ``behind`` is the argument for the next page."""
+
+    sessions: list[Registration]
+    behind: int | None
+
+
+# --- Nodes and primitives: observing.py ---------------------------------------------------------------------
+
+
+class DiskSpace(TypedDict):
+    """The disk of a node's directory."""
+
+    free_bytes: int
+    size_bytes: int
+
+
+class NodeCondition(TypedDict, total=False):
+    """A node's own diagnosis, from ``shards/frontends/monitoring/condition.py``. Empty while it starts."""
+
+    problems: list[list[str]]
+    """Name and text of each failed check of ``/readyz``."""
+    warnings: list[str]
+    unreachable: dict[str, str]
+    """By peer: why it is not connected."""
+    full: dict[str, list[str]]
+    """By namespace: the quotas that it has reached."""
+    saves_backups: bool
+    disk: DiskSpace
+    dashboard: str | None
+    release: str
+    connections: int
+    connections_max: int
+
+
+class JournalPage(TypedDict):
+    """A node's recent history. ``shards/replica/telemetry/journal.py`` defines the entries."""
+
+    last: int
+    events: list[dict[str, Any]]
+    slow: list[dict[str, Any]]
+    seconds: list[list[Any]]
+    boot: NotRequired[str]
+    """The start of the node to which the number ``last`` belongs."""
+
+
+class NodeObservation(NodeCondition):
+    """``observe``."""
+
+    status: NodeStatus
+    waiting: list[list[int]]
+    """Pairs of a group that the node leads and its number of waiting calls."""
+    journal: JournalPage
+
+
+class SessionClient(TypedDict):
+    """Each value of ``clients``."""
+
+    name: str
+    host: str
+    user: str
+
+
+class OfSession(TypedDict):
+    """A row with a session id."""
+
+    session: str
+
+
+class OfPrimitive(TypedDict):
+    """A row about a primitive."""
+
+    id: list[int]
+    type: str
+    name: list[str] | None
+    """Namespace and name; None if another group has the name."""
+
+
+class Claim(OfSession):
+    """Each item of ``claims``. ``primitives/wire/claims.py`` explains the keys."""
+
+    waits: bool
+    what: str
+    key: str
+    number: NotRequired[int]
+
+
+class ClaimedPartition(OfPrimitive):
+    """Each item of ``contended`` and ``held``."""
+
+    slot: int
+    partition: int
+    claims: list[Claim]
+
+
+class BusyPrimitive(OfPrimitive):
+    """The call rate of a primitive, or of one of its keys."""
+
+    key: str
+    calls_s: float
+
+
+class BusySession(OfSession):
+    """The call rate of a session."""
+
+    calls_s: float
+
+
+class Busiest(TypedDict):
+    """``busiest``."""
+
+    primitives: list[BusyPrimitive]
+    keys: list[BusyPrimitive]
+    sessions: list[BusySession]
+
+
+class PartitionPlace(TypedDict):
+    """The slot and the group of a partition."""
+
+    partition: int
+    slot: int
+    group: int
+
+
+class PrimitiveDescription(TypedDict):
+    """``primitive-info``, which the client answers itself: see ``router/client/admin.py``."""
+
+    name: str
+    namespace: str
+    type: str
+    id: list[int]
+    created: int
+    pinned: bool
+    config: bytes
+    deleting: bool
+    partitions: list[PartitionPlace]
+
+
+# --- Access control: user_admin.py --------------------------------------------------------------------------
+
+
+class RoleRight(TypedDict):
+    """``role-set``: one right of a role. None stands for all. Either ``name`` or ``prefix`` is None."""
+
+    role: str
+    right: str
+    namespace: str | None
+    type: str | None
+    name: str | None
+    prefix: str | None
+
+
+class AccessList(TypedDict):
+    """``access``. ``you`` and ``your_token`` identify the caller."""
+
+    on: bool
+    you: str
+    your_token: NotRequired[str]
+    users: list[dict[str, object]]
+    roles: list[RoleRight]
+    tokens: list[dict[str, object]]

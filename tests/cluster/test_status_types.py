@@ -1,0 +1,55 @@
+"""A node's answers fit their declared types, which mypy cannot check across the wire."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, get_type_hints
+
+import msgspec
+import pytest
+import trio
+
+import quorate
+from quorate.ops.commands.cluster import status
+from quorate.router.wire import answers
+from quorate.router.wire import status as declared
+from tests.helpers.devprocess import free_port
+
+pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]  # Compiled classes lose their annotations.
+
+
+def check(answer: Any, kind: Any) -> None:
+    """msgspec refuses a missing key or a wrong type, and drops a key that is not declared."""
+    assert answer
+    assert msgspec.convert(answer, kind) == answer
+
+
+async def test_answers_have_the_declared_keys_and_no_others(tmp_path: Path) -> None:
+    config = quorate.ReplicaConfig(name="n1", data=tmp_path, listen=f"127.0.0.1:{free_port(1)}", groups=1)
+    with trio.fail_after(60):
+        async with quorate.Replica(config) as replica, replica.client() as client:
+            await replica.ready()
+            check(await client.status(), declared.NodeStatus)
+            check(await client.status(hashes=True), status.FullStatus)
+            check(await client.admin("cluster"), answers.Cluster)
+            check(await client.admin("plan", False), answers.BalancePlan)
+            check(await client.admin("access"), answers.AccessList)
+            check(await client.admin("groups"), list[answers.GroupReport])
+            async with client.lock("held"):
+                session = bytes.fromhex(client.session.id)
+                check(await client.admin("sessions", 1, 0), answers.SessionPage)
+                check(await client.admin("held", 1, session), list[answers.ClaimedPartition])
+                check(await client.admin("clients", 1, session), dict[str, answers.SessionClient])
+                check(await client.admin("primitive-info", "held"), answers.PrimitiveDescription)
+            check(await client.admin("busiest", 1), answers.Busiest)
+            check(await client.admin("observe", 1, "", 0), answers.NodeObservation)
+
+
+@pytest.mark.parametrize(("columns", "kind"), [
+    (status._CLUSTER, declared.NodeStatus), (status._CLUSTER_ON_DATABASE, declared.NodeStatus),
+    (status._NODES, declared.Node), (status._GROUPS, declared.Replica), (status._BACKUP, declared.Backup),
+    (status._USAGE, declared.ProcessUsage), (status._COUNTS, declared.CallTotals),
+    (status._ALARMS, declared.Alarm),
+])
+def test_the_columns_of_status_name_declared_keys(columns: Any, kind: Any) -> None:
+    assert {getattr(column, "name", column) for column in columns} <= get_type_hints(kind).keys()
