@@ -3,7 +3,7 @@
 #   make dev                          three nodes on loopback with 16 groups
 #   make dev ARGS="--nodes 1"         with other options of `quorate dev`
 #   make test                         every kind of test once, on the compiled wheel if there is a C compiler;
-#                                     takes at most 8 minutes on two processors, after installing and compiling
+#                                     takes at most 8 minutes on two CPUs, after installing and compiling
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
 #   make test-long                    the other tests, and more seeds; takes less than an hour
 #   make test-long PART=releases      only these parts, with commas; docs/testing.md lists them. Takes ARGS, too
@@ -47,7 +47,7 @@ UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --
 # anew.
 export PYTHONDONTWRITEBYTECODE :=
 
-# Workers run whole files, the longest first (tests/parts.py). There are two more than processors, since tests of
+# Workers run whole files, the longest first (tests/parts.py). There are two more than CPUs, since tests of
 # real processes often wait.
 WORKERS = --dist loadfile --no-loadscope-reorder --max-worker-restart=0 \
 	--tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
@@ -81,7 +81,7 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@echo 'make: on two processors, installing and compiling take about 4 minutes, and the tests at most 8'
+	@echo 'make: on two CPUs, installing and compiling take about 4 minutes, and the tests at most 8'
 
 # `install-test` prepares `test`, and may run with --jobs.
 ifdef ARGS

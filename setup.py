@@ -80,7 +80,7 @@ LAYOUT = [
     "-finline-small-functions", "-foptimize-sibling-calls",
 ]
 """The part of gcc's -O2 that pays here: it keeps the code that runs together, apart from what handles errors.
-The core is much larger than a processor's caches."""
+The core is much larger than a CPU's caches."""
 FAILING = ("CPy_AddTraceback", "CPy_AttributeError", "CPy_TypeError", "CPy_TypeErrorTraceback")
 """Functions of mypyc that only code which handles an error calls."""
 COUNTING = ["-fprofile-generate"]
@@ -136,7 +136,7 @@ def join_files(core: Extension, is_gcc: bool) -> None:
 
 
 def compile_together(compiler: Any, sources: list[str], **options: Any) -> list[str]:
-    """A compiler's ``compile``, of as many files at a time as there are processors."""
+    """A compiler's ``compile``, of as many files at a time as there are CPUs."""
     compile_all = type(compiler).compile
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         made = pool.map(lambda source: compile_all(compiler, [source], **options), sources)
@@ -150,7 +150,7 @@ class BuildCore(build_ext):
     def build_extensions(self) -> None:
         """Called by the build."""
         self.compiler.compile = MethodType(compile_together, self.compiler)
-        # Python's own folder on this machine, which others do not have.
+        # Python's own folder on this host, which others do not have.
         linker = self.compiler.linker_so
         self.compiler.linker_so = [word for word in linker if not word.startswith("-Wl,-rpath")]
         core, *modules = self.extensions
@@ -161,8 +161,8 @@ class BuildCore(build_ext):
             self._precompile_python(modules)
         profiles = is_gcc and os.environ.get("QUORATE_PGO") == "1"
         if profiles:
-            for former in Path(self.build_temp).rglob("*.gcda"):
-                former.unlink()
+            for profile in Path(self.build_temp).rglob("*.gcda"):
+                profile.unlink()
             self._build_with(core, COUNTING)
         self.parallel = os.cpu_count()
         super().build_extensions()

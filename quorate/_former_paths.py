@@ -1,9 +1,9 @@
-"""Keeps the former paths of modules working: programs import them, and pickles name them.
+"""Keeps the old paths of modules working, because programs import them and pickles name them.
 
-A former path of a module gives the very module that has today's path. A former path of a package gives an
-empty package, whose modules are found here in turn.
+The old path of a module gives the same object as its current path. The old path of a package gives an empty
+package, whose modules are found here in turn.
 
-Add a line only when you move a public module. Internal modules get no alias.
+Add a line only when you move a module that ``docs/python/compatibility.md`` makes public. Never remove one.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any, Final, cast
 
 
 class _Alias:
-    """The loader of a former path."""
+    """The loader of an old path."""
 
     def __init__(self, today: ModuleSpec) -> None:
         self._today: Final = today
@@ -29,7 +29,7 @@ class _Alias:
     def exec_module(self, module: ModuleType) -> None:
         today = import_module(self._today.name)
         if hasattr(today, "__path__"):
-            # With today's __path__, Python would load the package's modules again, under former names.
+            # With today's __path__, Python would load the package's modules again, under their old names.
             vars(module)["__getattr__"] = partial(getattr, today)
             return
         sys.modules[module.__name__] = today
@@ -42,7 +42,7 @@ class _Alias:
 
 
 def find_spec(name: str) -> ModuleSpec | None:
-    """How to import a former path; None if the name is none."""
+    """Returns how to import an old path, or None for any other name."""
     path = name.removeprefix("quorate.")
     inside = (new + path[len(old) :] for old, new in PACKAGES.items() if f"{path}.".startswith(f"{old}."))
     moved = MOVED.get(path) or next(inside, None)
@@ -54,8 +54,8 @@ def find_spec(name: str) -> ModuleSpec | None:
 
 
 def register_loaded(finished: str) -> None:
-    """Gives the loaded modules their former paths, too, and so the module ``finished``, which is at its end.
-    Celery looks for the class of a stored exception only among loaded modules."""
+    """Registers each loaded module under its old paths, too. ``finished`` is on its last line, and counts as
+    loaded. Celery looks for the class of a stored exception only among loaded modules."""
     for before, today in _PATHS:
         module = sys.modules.get(today)
         if module is None or before in sys.modules:
@@ -358,6 +358,7 @@ MOVED: Final = {
     "shards.etcd.watches": "shards.frontends.etcd.watching.watches",
     "shards.etcd.websocket": "shards.frontends.grpc.websocket",
     "shards.etcd.weights": "shards.frontends.etcd.wire.weights",
+    "shards.node.blocking_embedding": "shards.node.embedded.blocking_embedding",
     "shards.node.cluster_news": "shards.frontends.gate.cluster_news",
     "shards.node.config": "shards.runtime.process.config",
     "shards.node.embedding": "shards.node.embedded.embedding",

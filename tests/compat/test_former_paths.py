@@ -18,7 +18,8 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate._former_paths import MOVED, PACKAGES
-from tests.compat.former import RELEASES, take_former_release
+from tests.compat.former import ON_DATABASE, RELEASES, take_former_release
+from tests.compat.public_api import MODULES
 from tests.helpers.waiting import GUARD_S
 
 CLASSES = {name: kind for name in quorate.__all__ if isinstance(kind := getattr(quorate, name), type)}
@@ -82,6 +83,23 @@ def test_pickles_pass_between_the_last_release_and_today(former):
     classes, objects = pickle.loads(data)
     assert classes.items() <= CLASSES.items()
     assert repr(objects) == repr(eval(OBJECTS))
+
+
+@pytest.mark.long("releases", but_first=True)
+@pytest.mark.parametrize("release", [ON_DATABASE, *RELEASES[1:]])  # The first had other top-level packages.
+def test_the_pickled_classes_and_functions_of_a_release_are_those_of_today(release, tmp_path):
+    program = (
+        "import importlib, pathlib, pickle, sys\n"
+        "files = {f'quorate.{path.stem}' for path in pathlib.Path('quorate').glob('*.py')} | {'quorate'}\n"
+        f"modules = [importlib.import_module(name) for name in {MODULES} if name in files]\n"
+        "found = {(one.__name__, name): getattr(one, name) for one in modules for name in dir(one)}\n"
+        "ours = {key: one for key, one in found.items() if key[1][0] != '_'\n"
+        "        and hasattr(one, '__qualname__') and one.__module__.startswith('quorate')}\n"
+        "pickle.dump(ours, sys.stdout.buffer)"
+    )
+    loaded = pickle.loads(run(take_former_release(tmp_path, release), "-c", program))
+    assert ("quorate.blocking", "connect") in loaded
+    assert loaded == {(module, name): getattr(import_module(module), name) for module, name in loaded}
 
 
 def test_a_class_with_new_fields_reads_the_pickles_of_the_last_release(former):

@@ -33,7 +33,7 @@ def missing(text: str) -> set[str]:
     code = "\n".join(CODE.findall(text))
     created = {*CREATED.findall(text), "first.py"}
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
-    named = (name.removeprefix("quorate.") for name in MODULE.findall(code))
+    named = (name.removeprefix("quorate.") for name in MODULE.findall(code) if not name.endswith(".NAME"))
     modules = [PACKAGES.get(name, name).replace(".", "/") for name in named]
     return {
         *(path for path in set(PATH.findall(code)) - created if not (ROOT / path.rstrip(".")).exists()),

@@ -33,6 +33,12 @@ def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
         assert f"quorate/{path}" not in modules
 
 
+def test_every_module_that_stays_interpreted_exists() -> None:
+    """After a move, mypyc would otherwise compile it silently."""
+    exempt = runpy.run_path(str(ROOT / "setup.py"))["INTERPRETED"]
+    assert [path for path in exempt if not (ROOT / path).exists()] == []
+
+
 @pytest.mark.skipif(not IS_COMPILED, reason="needs the compiled wheel")
 def test_the_wheel_has_all_of_it_compiled_and_lets_machines_be_written_outside() -> None:
     for path in _modules():

@@ -99,7 +99,7 @@ type request struct {
 	link   *link
 	lease  *Lease // The grant whose method it is, if any.
 	method *method
-	limit  *time.Duration // A task's new time limit.
+	limit  *time.Duration // A task's new timeout.
 	steps  []*request
 }
 

@@ -53,7 +53,7 @@ type Config struct {
 	// Identifies the user, except to a proxy that runs already. Default: the URL's token_file, QUORATE_TOKEN,
 	// or the file that QUORATE_TOKEN_FILE names. Files are read again for each session.
 	Token string
-	// Permits sending the token to another computer without TLS.
+	// Permits sending the token to another host without TLS.
 	PlaintextToken bool
 	// For quorates+grpc. Default: the URL's ca, cert and key, or QUORATE_TLS_CA, _CERT and _KEY.
 	TLS *tls.Config

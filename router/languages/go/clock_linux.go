@@ -2,7 +2,7 @@ package quorate
 
 import "golang.org/x/sys/unix"
 
-// clock is in microseconds. Unlike Go's own, it goes on while the computer is suspended.
+// clock is in microseconds. Unlike Go's own, it goes on while the host is suspended.
 func clock() int64 {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {

@@ -6,5 +6,5 @@ import "time"
 
 var started = time.Now()
 
-// clock is in microseconds. On some systems it stops while the computer is suspended.
+// clock is in microseconds. On some systems it stops while the host is suspended.
 func clock() int64 { return time.Since(started).Microseconds() }

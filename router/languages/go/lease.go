@@ -17,8 +17,8 @@ type Lease struct {
 	ended     error
 	settled   bool  // The service has confirmed its end.
 	suspended int   // Transactions under way that would end it.
-	extending int   // Changes of its time limit that are under way.
-	extended  int64 // Pings up to this time may not know its time limit.
+	extending int   // Changes of its timeout that are under way.
+	extended  int64 // Pings up to this time may not know its timeout.
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 	timer     *time.Timer

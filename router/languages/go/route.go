@@ -31,7 +31,7 @@ type route struct {
 	addresses          []string // None for a child.
 	address            string   // That of the latest attempt.
 	turn               int
-	isDirect, hasTLS   bool // The former: to nodes, without a proxy.
+	isDirect, hasTLS   bool // isDirect: to nodes, without a proxy.
 	bearer, bearerFile string
 	child              *child
 }

@@ -8,7 +8,7 @@ import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The clock of leases, in microseconds. It must go on while the computer is suspended, and nanoTime does not.
+ * The clock of leases, in microseconds. It must go on while the host is suspended, and nanoTime does not.
  *
  * <p>After a suspend the wall clock is ahead of nanoTime, but so it is after someone has set it. On Linux the
  * uptime tells these apart: it counts only the suspend. Elsewhere each leap forward counts as one.
@@ -18,7 +18,7 @@ final class Clock {
     private static final long TICK = 10_000;
     private static final long START_NANOS = System.nanoTime(), START_MILLIS = System.currentTimeMillis();
     private static final long START_UPTIME = uptime();
-    /** By how much the wall clock was ahead at the last look, and for how long the computer has slept. */
+    /** By how much the wall clock was ahead at the last check, and for how long the host has slept. */
     private static volatile long lead, slept;
 
     private Clock() {}
@@ -31,7 +31,7 @@ final class Clock {
     /** Small enough to be added to the clock. */
     static long micros(Duration time) { return Math.min(TimeUnit.MICROSECONDS.convert(time), 1L << 52); }
 
-    /** The end of a time limit; null is none. */
+    /** The deadline of a timeout; null means no timeout. */
     static long deadline(Duration time) { return now() + micros(time == null ? Quorate.FOREVER : time); }
 
     private static long awake() { return (System.nanoTime() - START_NANOS) / 1000; }

@@ -74,7 +74,7 @@ final class Link {
     QuorateException timedOut() {
         String why = outage;
         return why == null ? QuorateException.timedOut()
-            : new TimedOutException("the time limit is over, and there is no session: " + why, Retry.SAFE);
+            : new TimedOutException("the call timed out, and there is no session: " + why, Retry.SAFE);
     }
 
     /** Runs an action on the loop unless the future ends in time. */

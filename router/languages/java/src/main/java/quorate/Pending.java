@@ -14,7 +14,7 @@ final class Pending<T> extends CompletableFuture<T> {
     private final Call call;
     private final Pending<?> first;
     private final AtomicReference<QuorateException> withdrawal = new AtomicReference<>();
-    /** Ends the future whose time limit has withdrawn the call. */
+    /** Ends the future whose timeout has withdrawn the call. */
     private volatile Runnable overdue;
     private Supplier<T> decode;
     private Runnable deliver;

@@ -45,7 +45,7 @@ public class QuorateException extends RuntimeException {
         return new InvalidArgumentException(message, Retry.NEVER);
     }
 
-    static QuorateException timedOut() { return new TimedOutException("the time limit is over", Retry.SAFE); }
+    static QuorateException timedOut() { return new TimedOutException("the call timed out", Retry.SAFE); }
 
     static QuorateException interrupted() {
         Thread.currentThread().interrupt();
