@@ -71,7 +71,7 @@ def describe_ports(config: NodeConfig) -> str:
     return Ports(ports, hosts, secrets.token_bytes(16), allows=allows, machines=machines).encode()
 
 
-class Places:
+class RelayedConnections:
     """The connections that a standby passes on, each known by the scope that ends it.
 
     A standby learns that the active process has closed a connection only when the client has read all that
@@ -124,7 +124,7 @@ class Places:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_first_seqs", "_listeners", "_own", "_places", "_roles", "_warned")
+    __slots__ = ("_config", "_listeners", "_lowest_heads", "_own", "_relayed", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -133,10 +133,10 @@ class StandbyPorts(SystemNetwork):
         self._listeners: Final[dict[Address, Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         # Each connection takes two descriptors, and the cache needs some.
-        self._places: Final = Places(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
+        self._relayed: Final = RelayedConnections(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
         self._warned: Final[dict[str, str]] = {}
-        self._first_seqs: Final[dict[bytes, int]] = {}
-        """By cluster: the journal's newest record when this standby first looked."""
+        self._lowest_heads: Final[dict[bytes, int]] = {}
+        """By cluster. A later record proves that its writer is alive, and uses this database."""
 
     async def listen(self, host: str, port: int) -> Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)
@@ -156,7 +156,6 @@ class StandbyPorts(SystemNetwork):
         """The active process's address for a service. If it is empty, connections wait for a takeover.
         None if the port is to refuse them, so that clients go on to another address."""
         roles, active = self._roles, active_report(self._roles.look)
-        is_proven = self._writes_here(active)
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
         if active is None or roles.role == ACTIVE:
@@ -165,7 +164,7 @@ class StandbyPorts(SystemNetwork):
         address, hosts = told.addresses.get(name), told.hosts
         own_host = self._config.advertise[0]
         if address == self._own[name]:
-            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:  # It is a former start.
+            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:  # An earlier start wrote it.
                 return "" if active.silent_ms > 2 * LOOK_MS else None
             reason = f"it has the same address, {address}; give each process its own --advertise"
         elif address is None or text_address(address) is None:
@@ -177,19 +176,23 @@ class StandbyPorts(SystemNetwork):
         elif hosts is not None and not is_named(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:
-            return address if is_proven else ""
+            return address if self._has_written(active) else ""
         self._warn(name, f"{active.name} is active, but {reason}")
         return None
 
-    def _writes_here(self, active: Report | None) -> bool:
+    def _note_head(self) -> None:
+        """Records the lowest head of the journal so far. It can fall: a failover may lose records."""
+        look = self._roles.look
+        if look is not None:
+            cluster, seq = look.head.cluster, look.head.seq
+            self._lowest_heads[cluster] = min(self._lowest_heads.get(cluster, seq), seq)
+
+    def _has_written(self, active: Report) -> bool:
         """Whether that process has written to this database since the standby's start."""
         look = self._roles.look
-        if look is None:
+        if look is None or active.cluster != look.head.cluster:
             return False
-        head = look.head
-        # A failover may lose the newest records.
-        first = self._first_seqs[head.cluster] = min(self._first_seqs.get(head.cluster, head.seq), head.seq)
-        return active is not None and active.cluster == head.cluster and active.seen > first
+        return active.seen > self._lowest_heads.get(active.cluster, look.head.seq)
 
     async def _serve(self, name: str, address: Address) -> None:
         """Passed connections outlast an outage of the database, but not a takeover: a frozen process would
@@ -207,6 +210,7 @@ class StandbyPorts(SystemNetwork):
 
     async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
         """Opens or closes a port, and serves it until something changes."""
+        self._note_head()
         target = self._target(name)
         if target is None:
             await self._close(address)
@@ -222,8 +226,9 @@ class StandbyPorts(SystemNetwork):
                 for listener in self._listeners[address]:
                     nursery.start_soon(self._accept, name, listener, onward, start)
             # It polls, since the thread of the roles changes both and sets no event.
-            while (self._target(name), self._active_id()) == (target, active):  # noqa: ASYNC110
+            while (self._target(name), self._active_id()) == (target, active):
                 await trio.sleep(LOOK_S)
+                self._note_head()
             nursery.cancel_scope.cancel()
 
     async def _accept(
@@ -235,7 +240,7 @@ class StandbyPorts(SystemNetwork):
         while True:
             await trio.lowlevel.wait_readable(listener.socket)
             try:
-                if not self._places.has_room():
+                if not self._relayed.has_room():
                     raise OSError("this standby has too many connections")
                 onward = await open_stream(*target, DIAL_S)
             except OSError as error:
@@ -257,10 +262,10 @@ class StandbyPorts(SystemNetwork):
                 start(self._pass_on, client, onward, key)
 
     async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream, key: bytes) -> None:
-        host, places, scope = host_of(client), self._places, trio.CancelScope()
+        host, relayed, scope = host_of(client), self._relayed, trio.CancelScope()
         try:
             with client.socket, onward.socket, scope, suppress(trio.BrokenResourceError):
-                if not places.take(scope, counted_host(host)):
+                if not relayed.take(scope, counted_host(host)):
                     self._warn("any", f"{host} has too many connections")
                     return
                 limit_silence(client)
@@ -268,10 +273,10 @@ class StandbyPorts(SystemNetwork):
                     await onward.send_all(label_of(host, key))
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_copy, client, onward, onward.send_all)
-                    await _copy(onward, client, partial(places.send, scope, client))
+                    await _copy(onward, client, partial(relayed.send, scope, client))
                     nursery.cancel_scope.cancel()
         finally:
-            places.release(scope)
+            relayed.release(scope)
 
     async def _close(self, address: Address) -> None:
         for listener in self._listeners.pop(address, ()):

@@ -73,8 +73,8 @@ class CutLinks:
 
     def _misses_a_peer(self) -> bool:
         engine, state = self._engine, self._engine.cluster
-        here = [engine.node, *engine.forwarding.connected_peers]
-        return state is not None and self._reached(state, here) != self._reached(state, list(state.members))
+        own = [engine.node, *engine.forwarding.connected_peers]
+        return state is not None and self._reached(state, own) != self._reached(state, list(state.members))
 
     async def _ask(self, peers: Sequence[NodeId]) -> Views:
         from quorate.router.client.client import attach  # which a node seldom needs

@@ -148,7 +148,7 @@ class QuotaMeter:
     async def _sum(self, client: Client, questions: list[bytes], *, renew: bool) -> dict[str, int]:
         """Adds up the answers of all nodes that are up."""
         found = dict.fromkeys(("partitions", "uncounted", "due"), 0)
-        for node in self._cluster.up_ids:
+        for node in self._cluster.connected_ids:
             for question in questions:
                 try:
                     use = await client.admin("use", node, renew, question)

@@ -19,7 +19,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     SETTINGS,
     WINDOW_UPDATE,
     Broken,
-    Connection,
+    Http2Connection,
     frame,
 )
 from quorate.shards.frontends.grpc.wire.headers import ENTRY_BYTES, LIST_BYTES_MAX, BadHeaders, Decoder
@@ -76,7 +76,7 @@ def grpc(data: bytes) -> None:
 
 def _received(data: bytes, piece: int) -> tuple[list[tuple[int, bytes | None, bool]], str]:
     """What a connection makes of data in pieces of that size, and why it ended."""
-    connection = Connection()
+    connection = Http2Connection()
     found = []
     try:
         connection.receive(PREFACE + frame(SETTINGS, 0, 0, b""), 1.0)

@@ -23,7 +23,7 @@ from quorate.primitives.types.etcd.wire import (
 )
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.records import U32
-from quorate.shards.frontends.etcd.client_limits import Crowd
+from quorate.shards.frontends.etcd.client_limits import ClientUsage
 from quorate.shards.frontends.etcd.space import REQUEST_S, Found, State
 from quorate.shards.frontends.etcd.watching.feed import Feed
 from quorate.shards.frontends.etcd.watching.watches import serve_watches
@@ -227,8 +227,8 @@ class Stage:
         self.nursery = nursery
         self.space: Any = Space()
         self.settings: dict[str, Any] = {}
-        crowd = Crowd("", lambda: self.settings)
-        self.feed = Feed(self.space, self.space, crowd, lambda: self.space.has_leader)
+        usage = ClientUsage("", lambda: self.settings)
+        self.feed = Feed(self.space, self.space, usage, lambda: self.space.has_leader)
 
     def client(self) -> Client:
         """Opens a stream of watches."""
@@ -259,5 +259,5 @@ async def staged() -> AsyncIterator[Stage]:
         nursery.start_soon(stage.feed.run)
         yield stage
         nursery.cancel_scope.cancel()
-    crowd = stage.feed.crowd
-    assert (crowd.watches, crowd.waiting, crowd.backlog_bytes, stage.feed.inner_watches) == (0, 0, 0, 0)
+    usage = stage.feed.usage
+    assert (usage.watches, usage.waiting, usage.backlog_bytes, stage.feed.inner_watches) == (0, 0, 0, 0)

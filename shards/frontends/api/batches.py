@@ -43,7 +43,7 @@ class _Call:
         self.is_given_up = False
 
 
-class _Lane:
+class _WorkerPool:
     """Calls that begin in their order, and the tasks that run them."""
 
     def __init__(self, room: int) -> None:
@@ -63,7 +63,7 @@ class Batch:
         self._exchange: Final = exchange
         self._calls: Final[dict[int, _Call]] = {}
         self._bytes = 0
-        self._lanes: Final = (_Lane(BYTES_MAX // CALL_BYTES), _Lane(READS_MAX))
+        self._pools: Final = (_WorkerPool(BYTES_MAX // CALL_BYTES), _WorkerPool(READS_MAX))
         self._response, self._response_bytes = _Response(), 0
         self._written: list[_Result] = []
         """The results of writes, until they are put in order."""
@@ -105,11 +105,11 @@ class Batch:
                     await self._exchange.drained()
                 for call in request.calls[start : start + SLICE_CALLS]:
                     self._take(call.id, call.method, call.request)
-                for lane in self._lanes:
-                    for _ in range(min(lane.room, lane.added - len(lane.idle.unpark(count=lane.added)))):
-                        lane.room -= 1
-                        nursery.start_soon(self._work, lane)
-                    lane.added = 0
+                for pool in self._pools:
+                    for _ in range(min(pool.room, pool.added - len(pool.idle.unpark(count=pool.added)))):
+                        pool.room -= 1
+                        nursery.start_soon(self._work, pool)
+                    pool.added = 0
             if (data := await self._exchange.receive()) is None:
                 break
             request = Request.FromString(data)
@@ -135,20 +135,20 @@ class Batch:
             return
         call = self._calls[id] = _Call(id, invoker, request)
         self._bytes += len(request) + CALL_BYTES
-        lane = self._lanes[invoker.is_read]
-        lane.calls.append(call)
-        lane.added += 1
+        pool = self._pools[invoker.is_read]
+        pool.calls.append(call)
+        pool.added += 1
 
-    async def _work(self, lane: _Lane) -> None:
-        session, calls = self._session, lane.calls
+    async def _work(self, pool: _WorkerPool) -> None:
+        session, calls = self._session, pool.calls
         while True:
             with trio.CancelScope() as scope:
                 while True:
                     while not calls:
-                        if len(lane.idle) >= IDLE_MAX:
-                            lane.room += 1
+                        if len(pool.idle) >= IDLE_MAX:
+                            pool.room += 1
                             return
-                        await lane.idle.park()
+                        await pool.idle.park()
                     call = calls.popleft()
                     if call.is_given_up:
                         self._finish(call, b"", cancelled(is_undone=True))

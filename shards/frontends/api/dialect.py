@@ -17,7 +17,7 @@ NO_HTTP: Final = b"This port serves Quorate's API quorate.v1 over gRPC only. Use
 
 @cache
 def _entries(path: str) -> int:
-    """Only reads count. A call that waits for a write must not hold the place that this write needs."""
+    """Only reads count. A call that waits for a write must not hold the permit that this write needs."""
     if path not in METHODS or not invoker_of(path).is_read:
         return 0
     fields = SCHEMA.messages[METHODS[path][1].response].fields

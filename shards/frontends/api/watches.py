@@ -83,7 +83,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                 async for event in events:
                     is_missing = may_create
                     if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
-                        break  # Other streams crowd the connection. The event comes again.
+                        break  # Other streams congest the connection. The event comes again.
                     is_change = event.kind != "progress"
                     seen += is_change
                     if sent and seen <= sent:

@@ -22,8 +22,8 @@ CALLER: Final[ContextVar[Caller]] = ContextVar("caller", default=UNKNOWN_CALLER)
 """The caller that the present task serves, for the audit log."""
 
 
-class Crowd:
-    """The watches and the waiting calls."""
+class ClientUsage:
+    """The watches, waiting calls and backlogs of all clients at one address."""
 
     def __init__(
         self, namespace: str, settings: Callable[[], Mapping[str, Any]], audit: Audit | None = None

@@ -22,7 +22,7 @@ from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
 from quorate.shards.frontends.etcd.headers import Headers
-from quorate.shards.frontends.etcd.wire.refusals import is_crowd
+from quorate.shards.frontends.etcd.wire.refusals import is_overload
 from quorate.shards.frontends.etcd.wire.varints import read_varint, varint
 from quorate.shards.frontends.grpc.calls import Malformed
 from quorate.shards.frontends.grpc.link import FAILED, Link
@@ -254,7 +254,7 @@ class DirectCalls:
 
     def _answer(self, begun: _DirectCall, asked: Asked) -> None:
         link, call, answer = begun.link, begun.call, asked.answer
-        if asked.error is not None and not is_crowd(asked.error):
+        if asked.error is not None and not is_overload(asked.error):
             failure = self._explain(asked.error)
             link.connection.fail(call, failure.code, failure.text)
             return

@@ -22,7 +22,7 @@ from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Poller
 from quorate.shards.engine.access.audit import Caller, Outcome
 from quorate.shards.engine.engine import Engine
-from quorate.shards.frontends.etcd.client_limits import CALLER, Crowd
+from quorate.shards.frontends.etcd.client_limits import CALLER, ClientUsage
 from quorate.shards.frontends.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.frontends.etcd.leaders import Leaders, no_leader
 from quorate.shards.frontends.etcd.local_view import LocalView
@@ -71,8 +71,8 @@ IDLE_S: Final = 60.0
 """A caller's client is closed when nothing has used it for so long."""
 CALLERS_MAX: Final = 10_000
 """Callers with a client at a time. Those with the same address, user and token count as one."""
-CROWDED: Final = 0.9
-"""From this part of them on, a client is closed as soon as its last call cannot be under way any more."""
+NEARLY_FULL: Final = 0.9
+"""Above this share of them, a client is closed as soon as its last call must have ended."""
 CREATE_S: Final = 1.0
 """The pause before the key space is asked for again, if the cluster has refused it."""
 LATE_S: Final = 1.0
@@ -143,7 +143,7 @@ class Gateway:
         self._sessions: Final[dict[Caller, _Session]] = {}
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
-        self._crowd: Final = Crowd(namespace, lambda: node.cluster.settings, gate.audit)
+        self._usage: Final = ClientUsage(namespace, lambda: node.cluster.settings, gate.audit)
         self._source: Final = Source(self._view, address, namespace, partial(connect, ITSELF), gate, soon)
         self._feed: Feed | None = None
         self._lines: Lines | None = None
@@ -181,7 +181,7 @@ class Gateway:
             await self._create(self._space(client))
             self._own = self._space(client)
             if self._feed is None:
-                self._feed = Feed(self._own, self._source, self._crowd, lambda: self._view.leader() != 0)
+                self._feed = Feed(self._own, self._source, self._usage, lambda: self._view.leader() != 0)
                 self._lines = Lines(self._feed)
             self._feed.space = self._own
             await self._ask()  # Otherwise the first answers of a node without a replica have too low a term.
@@ -245,14 +245,14 @@ class Gateway:
     @property
     def watches(self) -> int:
         """Open watches."""
-        return self._crowd.watches
+        return self._usage.watches
 
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
         """The key space, with the watches and the waiting calls that the engine does not count."""
-        feed, crowd, key_space = self._feed, self._crowd, self._source.primitive
+        feed, usage, key_space = self._feed, self._usage, self._source.primitive
         if feed is None or key_space is None:
             return None
-        return key_space, crowd.watches - feed.inner_watches, crowd.waiting
+        return key_space, usage.watches - feed.inner_watches, usage.waiting
 
     # --- Callers --------------------------------------------------------------------------------------
 
@@ -363,8 +363,8 @@ class Gateway:
 
     def _end_idle(self) -> None:
         """Closes the clients that nothing has used for a while, or whose callers may not read any more."""
-        is_crowded = len(self._sessions) >= CROWDED * self._callers_max
-        most_s, now_s = REQUEST_S + LATE_S if is_crowded else IDLE_S, trio.current_time()
+        is_nearly_full = len(self._sessions) >= NEARLY_FULL * self._callers_max
+        most_s, now_s = REQUEST_S + LATE_S if is_nearly_full else IDLE_S, trio.current_time()
         for caller, session in list(self._sessions.items()):
             if session.idle_s(now_s) >= most_s or not (session.is_used or self._logins.may_read(caller)):
                 self._end(caller)

@@ -29,7 +29,7 @@ from quorate.primitives.types.etcd.wire import (
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.router.client.client import Client
-from quorate.shards.frontends.etcd.wire.refusals import failure_of, is_crowd
+from quorate.shards.frontends.etcd.wire.refusals import failure_of, is_overload
 
 T = TypeVar("T")
 
@@ -179,14 +179,14 @@ class KeySpace:
 
 
 async def _in_time(call: Callable[[], Awaitable[T]]) -> T:
-    """Makes a call of the cluster, which waits its turn in a crowd. Raises its error, or TooSlowError."""
+    """Calls the cluster, and retries while it is overloaded. Raises its error, or TooSlowError."""
     pause_s = PAUSE_S
     with trio.fail_after(REQUEST_S):
         while True:
             try:
                 return await call()
             except Overloaded as error:
-                if not is_crowd(error) or str(error) in PASSING:
+                if not is_overload(error) or str(error) in PASSING:
                     raise
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)

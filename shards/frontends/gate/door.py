@@ -118,7 +118,7 @@ class Door:
         """Counts a new connection. Raises :class:`Denied` if there is no room."""
         if len(self._visits) >= self.limits.all and not self._make_room():
             denial = Denial(Cause.CROWDED, f"{self._name} already has {self.limits.all} clients")
-            self.refused.note_crowded(denial.text)
+            self.refused.note_over_limit(denial.text)
             raise Denied(denial)
         visit = Visit(shown, end)
         self._visits[visit] = None
@@ -221,7 +221,7 @@ class Door:
             return
         self.leave(visit)
         if denial.cause == Cause.CROWDED:
-            self.refused.note_crowded(denial.text)
+            self.refused.note_over_limit(denial.text)
         elif denial.cause == Cause.LATE:
             self.refused.note_failed(visit.shown.address, denial.text, visit.shown.user)
         else:
@@ -231,7 +231,7 @@ class Door:
 
     def _too_many(self, caller: Caller, who: str, limit: ConnectionLimit) -> Denied:
         text = f"{who} already has {limit.most} connections to {self._name}"
-        self.refused.note_crowded(text)
+        self.refused.note_over_limit(text)
         return self.gate.refuse(caller, Denial(Cause.CROWDED, text))
 
     def _lapse(self, visit: Visit, lapse: Callable[[Denial], object], denial: Denial) -> None:

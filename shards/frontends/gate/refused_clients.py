@@ -21,14 +21,14 @@ ADDRESSES_MAX: Final = 20
 class RefusedClients:
     """The connections that one node has refused."""
 
-    __slots__ = ("_crowded_at", "_named", "_named_until", "_unnamed", "crowded", "failed")
+    __slots__ = ("_named", "_named_until", "_unnamed", "_warn_at", "crowded", "failed")
 
     def __init__(self) -> None:
         self.crowded = 0
         """How many were refused because there were too many."""
         self.failed = 0
         """How many failed to show that they may be served."""
-        self._crowded_at = -math.inf
+        self._warn_at = -math.inf
         """When the next warning about too many connections may be logged."""
         self._named: Final[set[tuple[str, str]]] = set()
         """The addresses that were logged lately, with the reason."""
@@ -36,12 +36,12 @@ class RefusedClients:
         self._unnamed = 0
         """How many were not logged since the last line."""
 
-    def note_crowded(self, reason: str) -> None:
+    def note_over_limit(self, reason: str) -> None:
         """A connection is refused because there are too many."""
         self.crowded += 1
         now = trio.current_time()
-        if now >= self._crowded_at:
-            self._crowded_at = now + WARNING_S
+        if now >= self._warn_at:
+            self._warn_at = now + WARNING_S
             log.warning("too many client connections", reason=reason, refused=self.crowded)
 
     def note_failed(self, host: str, reason: str, user: str = "") -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 import trio
 
-from quorate.shards.frontends.grpc.call_limits import Lanes
+from quorate.shards.frontends.grpc.call_limits import CallLimits
 from quorate.shards.frontends.grpc.link import Link
 from quorate.shards.frontends.grpc.methods import Drain, Pace
 from quorate.shards.frontends.grpc.wire.connection import Call
@@ -17,11 +17,11 @@ from quorate.shards.frontends.grpc.wire.status import Status
 class GrpcExchange:
     """An :class:`~quorate.shards.frontends.grpc.methods.Exchange` over gRPC."""
 
-    def __init__(self, link: Link, call: Call, lanes: Lanes) -> None:
+    def __init__(self, link: Link, call: Call, limits: CallLimits) -> None:
         self.peer: Final = link.peer(call)
         self.call: Final = call
         self._link: Final = link
-        self._lanes: Final = lanes
+        self._limits: Final = limits
         self._received: Final[deque[bytes]] = deque()
         self._has_ended = False
         self._more: Final = trio.lowlevel.ParkingLot()
@@ -51,12 +51,12 @@ class GrpcExchange:
     @property
     def unsent_bytes(self) -> int:
         """How much the client does not take yet."""
-        return self._lanes.crowding_bytes(self.call) or self.call.unsent_bytes
+        return self._limits.blocking_bytes(self.call) or self.call.unsent_bytes
 
     async def drained(self) -> None:
         """Waits until the client has taken everything."""
         await self._drain.wait(lambda: self.call.unsent_bytes)
-        await self._lanes.room(self.call)
+        await self._limits.room(self.call)
 
     def take(self, message: bytes | None, is_end: bool) -> None:
         """Takes what the client has sent."""

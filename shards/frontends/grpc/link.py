@@ -22,8 +22,8 @@ from quorate.shards.frontends.grpc.wire.connection import (
     MESSAGE_BYTES_MAX,
     Broken,
     Call,
-    Connection,
     Event,
+    Http2Connection,
     NotHttp2,
 )
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 SLICE_BYTES: Final = 1 << 20
 """After sending so much to one client, the node does other work."""
 DIRECT_READS_MAX: Final = 512
-"""With more calls under way, reads wait in the lanes. Otherwise other users' reads would queue behind all."""
+"""With more calls under way, reads wait for a permit. Otherwise other users' reads would queue behind all."""
 SCREENED_BYTES: Final = 1024
 """The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
 CALL_BYTES: Final = 10 * 1024
@@ -114,7 +114,7 @@ class Link:
     ) -> None:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire
-        self.connection: Final = Connection(dialect.overloaded, dialect.streams_max)
+        self.connection: Final = Http2Connection(dialect.overloaded, dialect.streams_max)
         self.dialect: Final = dialect
         self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.is_admitted = False
@@ -143,7 +143,7 @@ class Link:
         self.is_paused = False
         """Whether the client's requests are left unread for now."""
         self.room: Callable[[], object] | None = None
-        """Is called once, when the connection is not crowded any more."""
+        """Is called once, when the connection is no longer congested."""
         self.sent_bytes = 0
         """How much was given to ``wire``."""
         self.is_leaving = False
@@ -425,7 +425,7 @@ class Link:
             self._held_bytes = sum([_weight(call) for call in self._under_way()])
             self._weigh()
         room = self.room
-        if room is not None and not self.connection.crowded_bytes:
+        if room is not None and not self.connection.congested_bytes:
             self.room = None
             room()
         if self.is_paused and (wire.is_lost or not self._is_full()):

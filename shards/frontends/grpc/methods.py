@@ -32,7 +32,7 @@ class Exchange(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """How much the client does not take yet: of this call, and of all others if they crowd it out."""
+        """Bytes that wait for the client: those of this call, or of all if the connection is congested."""
 
     async def drained(self) -> None:
         """Waits until the client has taken everything. Call this before sending more than a little. Any

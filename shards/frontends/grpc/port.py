@@ -21,7 +21,7 @@ from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.gate.connection_limits import UNREAD_S
 from quorate.shards.frontends.gate.door import Door, Entrance, Visit
 from quorate.shards.frontends.gate.gate import Denied
-from quorate.shards.frontends.grpc.call_limits import Lanes
+from quorate.shards.frontends.grpc.call_limits import CallLimits
 from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
 from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
@@ -34,8 +34,8 @@ from quorate.shards.logs import log
 from quorate.shards.runtime.process.faults import Contained
 from quorate.shards.runtime.process.listeners import Listeners
 
-CROWDED: Final = 0.9
-"""From this part of the connections that a port may have, unused ones are closed."""
+NEARLY_FULL: Final = 0.9
+"""Once a port has this share of its maximum of connections, it closes the unused ones."""
 IDLE_S: Final = 60.0
 """A connection is not used if there was no call for this time."""
 LEAVE_S: Final = 1.0
@@ -43,19 +43,19 @@ LEAVE_S: Final = 1.0
 LATE: Final = "the time that the client gave is over"
 SILENT_CALLS_MAX: Final = 64
 """So many calls of a connection may stay without a request for longer than a greeting takes."""
-Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
+Plain = Callable[[Link, Call, CallLimits], Callable[[], Awaitable[None]]]
 """Takes a POST request that is not gRPC: sets ``call.take``, and returns the work that answers it."""
 
 
 class _Client:
     """A connection, and what is counted for it."""
 
-    __slots__ = ("denials", "lanes", "link", "silent", "visit")
+    __slots__ = ("denials", "limits", "link", "silent", "visit")
 
     def __init__(self, link: Link, visit: Visit) -> None:
         self.link: Final = link
         self.visit: Final = visit
-        self.lanes: Final = Lanes(link)
+        self.limits: Final = CallLimits(link)
         self.denials: Final[dict[str, Denial]] = {}
         """Recent denials, by token, for which the gate would make the link wait again."""
         self.silent: set[int] = set()
@@ -130,10 +130,10 @@ class Port:
         while True:
             await trio.sleep(self.door.greeting_s)
             idle_since_s = trio.current_time() - IDLE_S
-            is_crowded = self.door.connections >= CROWDED * self.door.limits.all
+            is_nearly_full = self.door.connections >= NEARLY_FULL * self.door.limits.all
             for link, client in list(self._open.items()):
                 client.denials.clear()
-                if is_crowded and link.seen_s <= idle_since_s and not link.is_used:
+                if is_nearly_full and link.seen_s <= idle_since_s and not link.is_used:
                     with self._contained(link):
                         link.leave()
                 elif not self._dialect.has_silent_streams:
@@ -171,11 +171,11 @@ class Port:
         client = self._open.get(link)
         if client is None:
             return
-        call.read = None  # From here on, the lanes bound the answers.
+        call.read = None  # From here on, ``CallLimits`` bounds the answers.
         if unary is not None and message is not None:
             self._start(self._run, link, call, partial(self._answer, client, call, unary, message))
         elif streaming is not None:
-            exchange = GrpcExchange(link, call, client.lanes)
+            exchange = GrpcExchange(link, call, client.limits)
             exchange.take(message, is_end)
             self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
         elif unary is not None or call.path in self._direct:
@@ -217,7 +217,7 @@ class Port:
         client = self._open.get(link)
         if client is not None:
             assert self._plain is not None, "a dialect without no_http needs it"
-            work = self._plain(link, call, client.lanes)
+            work = self._plain(link, call, client.limits)
             assert call.take is not None
             call.take(piece, is_end)
             self._start(self._run_plain, call, work, end=partial(self._close, link))
@@ -232,7 +232,7 @@ class Port:
     @staticmethod
     async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
         link = client.link
-        with await client.lanes.enter(call.path, message):
+        with await client.limits.enter(call.path, message):
             link.connection.answer(call, await unary(link.peer(call), message))
             if call.unsent_bytes:
                 drain = Drain()

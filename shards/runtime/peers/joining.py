@@ -153,10 +153,12 @@ class SystemGroup(Protocol):
 class Admitting:
     """Asks group 0 to admit the nodes that ask this one."""
 
-    def __init__(self, engine: SystemGroup, up: Callable[[], Set[NodeId]], wake: Callable[[], None]) -> None:
-        """``up`` returns this node and its connected peers. ``wake`` tells the engine's driver that there is
-        something in the inbox."""
-        self._up: Final = up
+    def __init__(
+        self, engine: SystemGroup, connected: Callable[[], Set[NodeId]], wake: Callable[[], None]
+    ) -> None:
+        """``connected`` returns this node and its connected peers. ``wake`` tells the engine's driver that
+        there is something in the inbox."""
+        self._connected: Final = connected
         self._engine: Final = engine
         self._wake: Final = wake
 
@@ -172,7 +174,8 @@ class Admitting:
         with trio.move_on_after(ADMIT_S):
             while True:
                 state = self._engine.cluster
-                if state is not None and (refusal := objection_to_taking_name(state, hello, self._up())):
+                refusal = None if state is None else objection_to_taking_name(state, hello, self._connected())
+                if refusal is not None:
                     raise PeerRefused(refusal)
                 code, result = await self._propose(record)
                 state = self._engine.cluster

@@ -166,7 +166,7 @@ class Mux:
         """A peer may be silent for so many times the usual number of beats."""
         self._network: Final = network
         self._poller: Final = poller
-        self._up: dict[str, PeerLink] = {}
+        self._connected: dict[str, PeerLink] = {}
         self._handshakes: Final[Counter[str]] = Counter()
         """By host: its connections that are in their handshake."""
         self._secured: Final[dict[SocketLink, TlsSession]] = {}
@@ -182,21 +182,21 @@ class Mux:
 
     def send(self, name: str, sections: Sequence[tuple[int, bytes]]) -> None:
         """Sends one round's sections, with their priorities, or drops them if the peer is not up."""
-        peer = self._up.get(name)
+        peer = self._connected.get(name)
         if peer is not None:
             peer.put(sections)
 
     def tell_all(self, statement: bytes) -> None:
         """Sends this node's changed statement to every peer that is up, and to those in the handshake that
         have the old one."""
-        for peer in self._up.values():
+        for peer in self._connected.values():
             peer.link.send(statement)
         for link in self._got_statement:
             link.send(statement)
 
     def drop(self, name: str, reason: str) -> None:
         """Closes the connection of a peer that broke the protocol."""
-        peer = self._up.get(name)
+        peer = self._connected.get(name)
         if peer is not None:
             peer.link.send(encode_refused(Refusal(RefusalCode.DISCONNECT, reason)))
             peer.end(reason)
@@ -214,7 +214,7 @@ class Mux:
 
     def refuse(self, name: str, refusal: Refusal) -> None:
         """Closes the connection of a peer that this node does not accept any more."""
-        peer = self._up.get(name)
+        peer = self._connected.get(name)
         if peer is not None:
             peer.link.send(encode_refused(refusal))
             peer.end(refusal.text)
@@ -242,11 +242,11 @@ class Mux:
 
     def statistics(self) -> dict[str, QueueStatistics]:
         """Statistics of the queue for each peer that is up."""
-        return {name: peer.queue.statistics() for name, peer in self._up.items()}
+        return {name: peer.queue.statistics() for name, peer in self._connected.items()}
 
     def problems(self) -> dict[str, str]:
         """Why this node is not connected to each peer that it dials, as far as known."""
-        away = [name for name in self._cluster if name not in self._up]
+        away = [name for name in self._cluster if name not in self._connected]
         return {name: self._logged[name][0] for name in away if name in self._logged}
 
     # --- Tasks --------------------------------------------------------------------------------------
@@ -261,7 +261,7 @@ class Mux:
             nursery.start_soon(keep_running, "looking for missing nodes", self._keep_probing)
             while True:
                 await trio.sleep(self._timing.beat_s)
-                for peer in list(self._up.values()):
+                for peer in list(self._connected.values()):
                     with Contained(_WHAT, peer.link.close):
                         peer.retime(self.patience)
                         peer.beat(round(self._timing.silent_beats_max * self.patience))
@@ -328,14 +328,14 @@ class Mux:
         while not self._owner.formed:
             await trio.sleep(self._timing.probe_s)
             for name in list(self._cluster):
-                if name < self._name and name not in self._up and not self._owner.formed:
+                if name < self._name and name not in self._connected and not self._owner.formed:
                     await self._dial(name, Purpose.PROBE)
         pause_s = self._timing.pause_s_max if self._announces_address else self._timing.missing_s
         while True:
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, self._timing.missing_s_max)
             for name in list(self._cluster):
-                if name < self._name and name not in self._up:
+                if name < self._name and name not in self._connected:
                     await self._dial(name, Purpose.PROBE)
 
     async def _dial(self, name: str, purpose: int) -> bool:
@@ -497,12 +497,12 @@ class Mux:
         name = hello.name
         is_paced = bool(hello.features & Feature.PACING)
         peer = PeerLink(name, link, self._owner.peer_congested, is_paced=is_paced)
-        older = self._up.get(name)
+        older = self._connected.get(name)
         if older is not None:
             older.end("a newer connection has replaced this one")
             self._disconnected(older)
         self._got_statement.discard(link)
-        self._up[name] = peer
+        self._connected[name] = peer
         self._logged.pop(name, None)
         nursery.start_soon(peer.send_backlog)
         log.info("peer up", peer=name)
@@ -535,8 +535,8 @@ class Mux:
             raise ProtocolError(f"a frame of unknown kind {kind}")
 
     def _disconnected(self, peer: PeerLink) -> None:
-        if self._up.get(peer.name) is peer:
-            del self._up[peer.name]
+        if self._connected.get(peer.name) is peer:
+            del self._connected[peer.name]
             self._owner.peer_down(peer.name)
             log.info("peer down", peer=peer.name, reason=peer.ended or "closed here")
 

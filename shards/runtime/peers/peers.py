@@ -115,11 +115,11 @@ class Peers:
         """While this node replays group 0's log, a name may stand for an earlier node that had it."""
         self.names: Final = {node: peer for peer, node in node_ids.items()}
         """The names of this node and its peers."""
-        self._admitting: Final = Admitting(engine, self._up_ids, wake)
+        self._admitting: Final = Admitting(engine, self._connected_ids, wake)
         self._clock: Final = clock
         self._wake: Final = wake
         self._started_ms = clock.monotonic_ms()
-        self._up: dict[str, _Peer] = {}
+        self._connected: dict[str, _Peer] = {}
         self._changes_sent = founder.changes
         self._connections: Connections | None = None
         """None until :meth:`begin`, since the multiplexer is built with this object as its owner."""
@@ -134,10 +134,10 @@ class Peers:
         """The names of the cluster's other nodes that are not connected."""
         shard_map = self._engine.shard_map
         names = self._node_ids if shard_map is None else [info.name for info in shard_map.nodes.values()]
-        return sorted(name for name in names if name != self._name and name not in self._up)
+        return sorted(name for name in names if name != self._name and name not in self._connected)
 
-    def _up_ids(self) -> set[NodeId]:
-        return {self._node, *(peer.node for peer in self._up.values())}
+    def _connected_ids(self) -> set[NodeId]:
+        return {self._node, *(peer.node for peer in self._connected.values())}
 
     def hello(self, purpose: int, expected: str) -> Hello:
         """This node's HELLO or WELCOME."""
@@ -199,7 +199,7 @@ class Peers:
         """A connection is up. Raises :class:`PeerRefused` and :class:`StartError`."""
         node = NodeId(hello.node) if hello.node else self._node_ids[hello.name]
         self._node_ids[hello.name], self.names[node] = node, hello.name
-        self._up[hello.name] = _Peer(hello, node)
+        self._connected[hello.name] = _Peer(hello, node)
         self._founder.levels[hello.name] = hello.levels
         self._receive(hello.name, theirs)
 
@@ -211,14 +211,14 @@ class Peers:
 
     def peer_sections(self, name: str, payload: bytes) -> None:
         """A frame of sections arrived."""
-        peer = self._up[name]
+        peer = self._connected[name]
         if peer.is_reported:
             self._engine.peer_sections(peer.node, payload)
             self._wake()
 
     def peer_congested(self, name: str, is_congested: bool) -> None:
         """Too many answers wait for a connection, or no longer."""
-        peer = self._up.get(name)
+        peer = self._connected.get(name)
         if peer is not None and peer.is_reported:
             self._engine.peer_congested(peer.node, is_congested)
             self._wake()
@@ -226,7 +226,7 @@ class Peers:
     def peer_down(self, name: str) -> None:
         """A connection is gone."""
         self._founder.disconnected(name)
-        peer = self._up.pop(name, None)
+        peer = self._connected.pop(name, None)
         if peer is not None and peer.is_reported:
             self._engine.peer_down(peer.node)
             self._wake()
@@ -242,7 +242,7 @@ class Peers:
         if self._connections is not None:
             self._connections.patience = timing_of(state).patience
             self._connections.follow(addresses)
-            for name, peer in list(self._up.items()):
+            for name, peer in list(self._connected.items()):
                 refusal = self._objection(state, peer.hello)
                 if refusal is not None:
                     self._connections.refuse(name, refusal)
@@ -262,7 +262,7 @@ class Peers:
         return self._clock.monotonic_ms() - self._started_ms
 
     def _receive(self, name: str, theirs: Statement) -> None:
-        peer = self._up[name]
+        peer = self._connected[name]
         if not self._know_each_other(peer.hello):
             try:
                 result = self._founder.receive(theirs, self._age_ms)
@@ -289,7 +289,7 @@ class Peers:
             if self._connections is not None:
                 self._connections.tell_all(self.statement())
         if founder.formed:
-            for peer in self._up.values():
+            for peer in self._connected.values():
                 if peer.formed and not peer.is_reported:
                     peer.is_reported = True
                     self._engine.peer_up(peer.node, peer.hello.boot_id, peer.hello.levels)

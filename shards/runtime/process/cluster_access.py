@@ -19,14 +19,14 @@ class ClusterAccess:
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        up: Mapping[NodeId, bytes], propose: Callable[[bytes, Callable[[int, bytes], object]], object],
-        wake: Callable[[], None],
+        connected_peers: Mapping[NodeId, bytes],
+        propose: Callable[[bytes, Callable[[int, bytes], object]], object], wake: Callable[[], None],
     ) -> None:
         """``propose`` puts a record for group 0 into the engine's inbox, and ``wake`` wakes its driver."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
-        self._connected: Final = up
+        self._connected: Final = connected_peers
         self._propose: Final = propose
         self._wake: Final = wake
         self.saves_backups = False
@@ -40,7 +40,7 @@ class ClusterAccess:
 
     @property
     def leads_cluster(self) -> bool:
-        """Whether this node leads group 0, knows everything that former leaders have logged, and may log
+        """Whether this node leads group 0, knows everything that previous leaders have logged, and may log
         changes of the cluster. Nodes of the first release cannot read them."""
         system, state = self._groups.get(SYSTEM_GROUP), self._cluster.state
         if system is None or state is None or state.level < LEVEL_OF_CHANGES:
@@ -53,8 +53,8 @@ class ClusterAccess:
         state = self._cluster.state
         if state is None:
             return set()
-        up = self.up_ids
-        away = {node for node, one in state.members.items() if node not in up and one.state != NodeState.LOST}
+        away = {node for node, one in state.members.items() if one.state != NodeState.LOST}
+        away.difference_update(self.connected_ids)
         return {
             state.shard_map.nodes[one.node].name for placed in (state.placements.values() if away else ())
             for one in placed if one.node in away and one.role == ReplicaRole.VOTER
@@ -63,12 +63,12 @@ class ClusterAccess:
     @property
     def up(self) -> set[str]:
         """The names of the nodes that are connected to this one."""
-        state, up = self._cluster.state, self._connected
+        state = self._cluster.state
         nodes = () if state is None else state.shard_map.nodes.values()
-        return {node.name for node in nodes if node.id in up}
+        return {node.name for node in nodes if node.id in self._connected}
 
     @property
-    def up_ids(self) -> list[NodeId]:
+    def connected_ids(self) -> list[NodeId]:
         """The ids of this node and of those that are connected to it."""
         return [self._node, *self._connected]
 

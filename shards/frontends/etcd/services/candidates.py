@@ -122,7 +122,7 @@ class _Line(_Candidates):
         await self._know(space, created)
         if self._is_turn(created):
             return
-        with self._feed.source.needed(), self._feed.crowd.waiter(len(self.start)):
+        with self._feed.source.needed(), self._feed.usage.waiter(len(self.start)):
             lot = trio.lowlevel.ParkingLot()
             waiter = created, next(self._serial), lot
             insort(self._waiting, waiter)
@@ -194,7 +194,7 @@ class Observer(_Candidates):
 
     async def run(self, space: KeySpace) -> None:
         """Serves the client until cancelled. Raises Failure like :meth:`Lines.wait`."""
-        self._feed.crowd.add_watch(len(self.start))
+        self._feed.usage.add_watch(len(self.start))
         try:
             with self._feed.source.needed():
                 while True:
@@ -206,4 +206,4 @@ class Observer(_Candidates):
                     await self._exchange.drained()
         finally:
             self._feed.leave(self)
-            self._feed.crowd.remove_watch(len(self.start))
+            self._feed.usage.remove_watch(len(self.start))

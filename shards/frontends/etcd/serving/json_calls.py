@@ -17,7 +17,7 @@ from quorate.shards.frontends.etcd.services.unserved import UNSERVED
 from quorate.shards.frontends.etcd.serving.plain_requests import PlainRequest
 from quorate.shards.frontends.etcd.wire.json_writer import JsonWriter
 from quorate.shards.frontends.etcd.wire.refusals import STOPPED
-from quorate.shards.frontends.grpc.call_limits import Lanes
+from quorate.shards.frontends.grpc.call_limits import CallLimits
 from quorate.shards.frontends.grpc.calls import Failure, failure_in
 from quorate.shards.frontends.grpc.link import FAILED, Link
 from quorate.shards.frontends.grpc.methods import Drain, Pace, Streaming, Unary
@@ -88,10 +88,12 @@ _BATCH_BYTES: Final = 32 * 1024
 class _JsonExchange:
     """A call in which both sides may send many messages, each as an object of JSON."""
 
-    def __init__(self, request: PlainRequest, lanes: Lanes, method: _Method, first: bytes | None) -> None:
+    def __init__(
+        self, request: PlainRequest, limits: CallLimits, method: _Method, first: bytes | None
+    ) -> None:
         self.peer: Final = request.peer
         self._request: Final = request
-        self._lanes: Final = lanes
+        self._limits: Final = limits
         self._method: Final = method
         self._first = first
         self._pace: Final = Pace()
@@ -113,14 +115,14 @@ class _JsonExchange:
 
     @property
     def unsent_bytes(self) -> int:
-        return self._lanes.crowding_bytes(self._request.call) or self._own_bytes()
+        return self._limits.blocking_bytes(self._request.call) or self._own_bytes()
 
     def _own_bytes(self) -> int:
         return self._unwritten_bytes + self._request.call.unsent_bytes
 
     async def drained(self) -> None:
         await self._drain.wait(self._own_bytes)
-        await self._lanes.room(self._request.call)
+        await self._limits.room(self._request.call)
 
     def close(self) -> None:
         """No more messages are sent."""
@@ -149,11 +151,11 @@ class JsonCalls:
         self._unary: Final = unary
         self._streaming: Final = streaming
 
-    def begin(self, link: Link, call: Call, lanes: Lanes) -> Callable[[], Awaitable[None]]:
+    def begin(self, link: Link, call: Call, limits: CallLimits) -> Callable[[], Awaitable[None]]:
         """See :data:`~quorate.shards.frontends.grpc.port.Plain`."""
-        return partial(self.serve, PlainRequest(link, call), lanes)
+        return partial(self.serve, PlainRequest(link, call), limits)
 
-    async def serve(self, request: PlainRequest, lanes: Lanes) -> None:
+    async def serve(self, request: PlainRequest, limits: CallLimits) -> None:
         """Answers a request. An error ends only this call."""
         path = request.call.path.decode("latin-1").partition("?")[0]
         method = _METHODS.get(path.replace("/v3beta/", "/v3/", 1))  # Older clients use the former.
@@ -168,21 +170,23 @@ class JsonCalls:
             _refuse(request, failure)
             return
         if streaming is not None:
-            exchange = _JsonExchange(request, lanes, method, first)
+            exchange = _JsonExchange(request, limits, method, first)
             await _converse(request, f"the call {path}", exchange, streaming)
             return
         await request.skip_rest()
         with Contained(f"the call {path}", partial(_refuse, request, Failure(Status.INTERNAL, FAILED))):
             try:
-                await self._answer(request, lanes, method, first or b"")
+                await self._answer(request, limits, method, first or b"")
             except Exception as error:
                 found = failure_in(error)
                 if found is None:
                     raise
                 _refuse(request, found)
 
-    async def _answer(self, request: PlainRequest, lanes: Lanes, method: _Method, message: bytes) -> None:
-        with await lanes.enter(method.path, message):
+    async def _answer(
+        self, request: PlainRequest, limits: CallLimits, method: _Method, message: bytes
+    ) -> None:
+        with await limits.enter(method.path, message):
             unary = self._unary[method.path]
             request.reply(200, await _as_json(method.response, await unary(request.peer, message)))
             if request.call.unsent_bytes >= _BATCH_BYTES:

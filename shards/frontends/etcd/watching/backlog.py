@@ -38,7 +38,7 @@ class Backlog:
         self._exchange: Final = exchange
         self._header: Final = feed.space.header
         self._slices: Final = feed.slices
-        self._crowd: Final = feed.crowd
+        self._usage: Final = feed.usage
         self._nursery: Final = nursery
         self._steps: Final[deque[Callable[[], Awaitable[None]]]] = deque()
         """The first one is running."""
@@ -119,14 +119,14 @@ class Backlog:
 
     def _is_full(self) -> bool:
         waiting = self._bytes - (next(iter(self._loads)).size if self._loads else 0)
-        is_scarce = self._crowd.backlog_bytes >= ALL_BYTES_MAX
+        is_scarce = self._usage.backlog_bytes >= ALL_BYTES_MAX
         return waiting >= (BACKLOG_BYTES_MIN if is_scarce else BACKLOG_BYTES_MAX)
 
     def _hold(self, load: Load) -> None:
         self._loads[load] = 0
         self._bytes += load.size
         if not load.holders:
-            self._crowd.backlog_bytes += load.size
+            self._usage.backlog_bytes += load.size
         load.holders += 1
 
     def _release(self, load: Load) -> None:
@@ -134,7 +134,7 @@ class Backlog:
         self._bytes -= load.size
         load.holders -= 1
         if not load.holders:
-            self._crowd.backlog_bytes -= load.size
+            self._usage.backlog_bytes -= load.size
 
     async def _send_events(self, batch: Batch, watch: int, wanted: int, is_divided: bool) -> None:
         load, header = batch.load, self._header(batch.revision)

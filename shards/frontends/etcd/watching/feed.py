@@ -17,7 +17,7 @@ import trio
 
 from quorate.primitives.errors import Compacted, Deleted, QuorateError
 from quorate.primitives.types.etcd.wire import Refusal
-from quorate.shards.frontends.etcd.client_limits import Crowd
+from quorate.shards.frontends.etcd.client_limits import ClientUsage
 from quorate.shards.frontends.etcd.space import FIRST, REQUEST_S, KeySpace, State
 from quorate.shards.frontends.etcd.watching.changes import Revision
 from quorate.shards.frontends.etcd.watching.cursors import Cursor, Follower
@@ -89,11 +89,13 @@ class _Replays:
 class Feed:
     """The changes of one key space."""
 
-    def __init__(self, space: KeySpace, source: Source, crowd: Crowd, has_leader: Callable[[], bool]) -> None:
-        """``space`` has the rights of the node. The feed keeps going while ``crowd`` has members."""
+    def __init__(
+        self, space: KeySpace, source: Source, usage: ClientUsage, has_leader: Callable[[], bool]
+    ) -> None:
+        """``space`` has the rights of the node. The feed runs while ``usage`` counts a watch or waiter."""
         self.space = space
         self.source: Final = source
-        self.crowd: Final = crowd
+        self.usage: Final = usage
         self.slices: Final = Slices()
         self.inner_watches = 0
         """The watches that the feed itself has open at the cluster."""
@@ -188,7 +190,7 @@ class Feed:
                 self._forget_recent(0)
 
     def _is_idle(self) -> bool:
-        if self.crowd.watches or self.crowd.waiting:
+        if self.usage.watches or self.usage.waiting:
             self._used_s = trio.current_time()
         return trio.current_time() >= self._used_s + IDLE_S
 

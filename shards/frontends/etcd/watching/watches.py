@@ -121,7 +121,7 @@ class _Stream:
         self._deferred.pop(watch, None)
         self._notified.pop(watch, None)
         self._feed.leave(watch)
-        self._feed.crowd.remove_watch(watch.key_bytes)
+        self._feed.usage.remove_watch(watch.key_bytes)
 
     async def close(self) -> None:
         """Ends all watches. The nursery must have ended."""
@@ -178,7 +178,7 @@ class _Stream:
                 number += 1
         watch = _Watch(self, number, request, request.start_revision or revision + 1, present.oldest)
         try:
-            feed.crowd.add_watch(watch.key_bytes, is_resumed=request.start_revision != 0)
+            feed.usage.add_watch(watch.key_bytes, is_resumed=request.start_revision != 0)
         except Failure as failure:
             self._refuse(revision, failure.text)
             return

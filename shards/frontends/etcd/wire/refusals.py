@@ -55,7 +55,7 @@ def elsewhere(what: str, command: str) -> Failure:
     return Failure(Status.UNIMPLEMENTED, f"etcdserver: {what} is not served here: use `quorate {command}`")
 
 
-def is_crowd(error: BaseException) -> bool:
+def is_overload(error: BaseException) -> bool:
     """Whether a call was refused only because of other calls, and can wait for its turn."""
     return isinstance(error, Overloaded) and not isinstance(error, (DiskFull, QuotaExceeded))
 

@@ -1,6 +1,6 @@
 """The server's end of an HTTP/2 connection (RFC 9113) that carries gRPC.
 
-It does no input or output: what arrives goes in, calls come out as events, and :meth:`Connection.take`
+It does no input or output: what arrives goes in, calls come out as events, and :meth:`Http2Connection.take`
 returns what to send. Everything that a client can make it keep has a limit:
 
 - messages of up to ``MESSAGE_BYTES_MAX``. Those that are larger than a stream's window take turns, with
@@ -103,16 +103,16 @@ or were granted room."""
 SMALL_BYTES: Final = 4096
 """Messages up to this size pass however much a connection holds."""
 INFLATED_MESSAGES: Final = HELD_BYTES_MAX // MESSAGE_BYTES_MAX
-"""One :meth:`Connection.receive` inflates at most as much as so many of the largest messages. The limit on
-held bytes does not ensure that: a call that is cancelled at once holds nothing."""
+"""One :meth:`Http2Connection.receive` inflates at most as much as so many of the largest messages. The limit
+on held bytes does not ensure that: a call that is cancelled at once holds nothing."""
 UNSENT_BYTES_MAX: Final = 16 << 20
 """If more than this waits for the client, reads are made again later, and their answers are not kept."""
-CROWDED_BYTES: Final = 128 << 20
-CROWDED_CALLS: Final = 64
+CONGESTED_BYTES: Final = 128 << 20
+CONGESTED_CALLS: Final = 64
 """If more than both wait for the client, streams should send no more. A few calls never cause that."""
 TOO_MANY_REQUESTS: Final = "too many requests"
 READY_BYTES: Final = 256 * 1024
-"""About the most that :meth:`Connection.take` returns at a time."""
+"""About the most that :meth:`Http2Connection.take` returns at a time."""
 PING_S: Final = 5.0
 """The shortest time between two pings of a client that asks for nothing else, as in etcd."""
 PING_STRIKES_MAX: Final = 2
@@ -171,7 +171,7 @@ class NotHttp2(Exception):
 
 
 class Broken(Exception):
-    """The connection has to end. :meth:`Connection.take` still returns what tells the client why."""
+    """The connection has to end. :meth:`Http2Connection.take` still returns what tells the client why."""
 
 
 class Call:
@@ -240,7 +240,7 @@ Event = tuple[Call, "bytes | None", bool]
 call was cancelled, or has failed. The messages of a plain request of HTTP are the pieces of its body."""
 
 
-class Connection:
+class Http2Connection:
     """The server's end of one connection."""
 
     __slots__ = (
@@ -366,9 +366,9 @@ class Connection:
         self._requests.clear()
 
     @property
-    def crowded_bytes(self) -> int:
+    def congested_bytes(self) -> int:
         """How many bytes wait for the client, if many calls together have too much; else 0."""
-        if self._unsent > CROWDED_BYTES and len(self._waiting) + len(self._stuck) > CROWDED_CALLS:
+        if self._unsent > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
             return self._unsent
         return 0
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import lockstep_stream_one_way_pair
 
-from quorate.shards.frontends.standby_relay import SLOW_S, Places
+from quorate.shards.frontends.standby_relay import SLOW_S, RelayedConnections
 
 
 async def pass_on_unread(places, host, ended):
@@ -19,7 +19,7 @@ async def pass_on_unread(places, host, ended):
 async def test_the_slowest_reader_loses_its_place_and_a_resting_client_keeps_it(
     limit, nursery, autojump_clock
 ):
-    places, ended, resting = Places(10), [], [trio.CancelScope() for _ in range(8)]
+    places, ended, resting = RelayedConnections(10), [], [trio.CancelScope() for _ in range(8)]
     assert all(places.take(scope, "a") for scope in resting)
     for host in "ba":
         nursery.start_soon(pass_on_unread, places, host, ended)

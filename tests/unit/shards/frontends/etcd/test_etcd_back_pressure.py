@@ -14,11 +14,16 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.etcd.serving.dialect import ETCD
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
-from quorate.shards.frontends.grpc.call_limits import WIDE_PLACES
+from quorate.shards.frontends.grpc.call_limits import LARGE_READS_MAX
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.link import SLICE_BYTES, Link
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
-from quorate.shards.frontends.grpc.wire.connection import CROWDED_BYTES, CROWDED_CALLS, UNSENT_BYTES_MAX, Call
+from quorate.shards.frontends.grpc.wire.connection import (
+    CONGESTED_BYTES,
+    CONGESTED_CALLS,
+    UNSENT_BYTES_MAX,
+    Call,
+)
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.etcd_port import Dialed, serving
 from tests.helpers.grpcclient import GrpcClient
@@ -77,17 +82,17 @@ async def test_large_answers_wait_for_their_client_while_other_calls_pass() -> N
     ranges = Ranges()
     async with serving(unary={RANGE: ranges.range}) as stage:
         dialed = await stage.dial(holding_back())
-        streams = [ask(dialed, 100_000, **PREFIX) for _ in range(3 * WIDE_PLACES)]
+        streams = [ask(dialed, 100_000, **PREFIX) for _ in range(3 * LARGE_READS_MAX)]
         await round_trip(dialed, key=b"one")
         await round_trip(dialed, serializable=True, **PREFIX)
-        assert ranges.answered == WIDE_PLACES + 2
+        assert ranges.answered == LARGE_READS_MAX + 2
         await read_all(dialed, streams, 100_000)
 
 
 async def test_an_answer_is_dropped_when_the_time_of_its_call_is_over() -> None:
     async with serving(unary={RANGE: Ranges().range}) as stage:
         dialed = await stage.dial(holding_back())
-        late = [ask(dialed, 100_000, (b"grpc-timeout", b"50m"), **PREFIX) for _ in range(WIDE_PLACES)]
+        late = [ask(dialed, 100_000, (b"grpc-timeout", b"50m"), **PREFIX) for _ in range(LARGE_READS_MAX)]
         replies = [dialed.client.replies[stream] for stream in late]
         await dialed.until(lambda: all(reply.has_ended or reply.reset is not None for reply in replies))
         await round_trip(dialed, **PREFIX)
@@ -100,10 +105,10 @@ async def test_direct_reads_that_find_no_room_are_made_again() -> None:
     async with serving(unary={RANGE: ranges.range}, directly={RANGE: ranges.direct}) as stage:
         dialed = await stage.dial(holding_back())
         ask(dialed, UNSENT_BYTES_MAX + 1)
-        streams = [ask(dialed, 10_000, **PREFIX) for _ in range(3 * WIDE_PLACES)]
+        streams = [ask(dialed, 10_000, **PREFIX) for _ in range(3 * LARGE_READS_MAX)]
         await round_trip(dialed)
         (link,) = stage.port._open
-        assert link.connection.queued_bytes < UNSENT_BYTES_MAX + (WIDE_PLACES + 1) * 10_000
+        assert link.connection.queued_bytes < UNSENT_BYTES_MAX + (LARGE_READS_MAX + 1) * 10_000
         await read_all(dialed, streams, 10_000)
 
 
@@ -178,7 +183,7 @@ async def test_a_stream_that_is_not_read_takes_no_further_requests() -> None:
 
 
 async def test_streams_wait_while_many_have_too_much_unread_but_renewals_go_on() -> None:
-    large, renew = bytes(CROWDED_BYTES // CROWDED_CALLS), b"/etcdserverpb.Lease/LeaseKeepAlive"
+    large, renew = bytes(CONGESTED_BYTES // CONGESTED_CALLS), b"/etcdserverpb.Lease/LeaseKeepAlive"
 
     async def answer(exchange: Exchange) -> None:
         is_large = await exchange.receive()
@@ -187,10 +192,10 @@ async def test_streams_wait_while_many_have_too_much_unread_but_renewals_go_on()
 
     async with serving(unary={RANGE: Ranges().range}, streaming={WATCH: answer, renew: answer}) as stage:
         dialed = await stage.dial(holding_back())
-        stuck = [dialed.client.call(WATCH.decode(), b"large") for _ in range(2 * CROWDED_CALLS)]
+        stuck = [dialed.client.call(WATCH.decode(), b"large") for _ in range(2 * CONGESTED_CALLS)]
         await round_trip(dialed)
         (link,) = stage.port._open
-        assert link.connection.queued_bytes <= CROWDED_BYTES + 2 * len(large)
+        assert link.connection.queued_bytes <= CONGESTED_BYTES + 2 * len(large)
         later = [dialed.client.call(WATCH.decode(), b"") for _ in range(3)]
         await read_all(dialed, [dialed.client.call(renew.decode(), b"")], 5)
         assert not any(dialed.client.replies[stream].headers for stream in later)

@@ -43,7 +43,7 @@ async def test_other_reasons_and_addresses_are_logged_up_to_a_number(refused: Re
 
 async def test_too_many_connections_are_counted_apart(refused: RefusedClients) -> None:
     with capture_logs() as logged:
-        refused.note_crowded("the node already has 2 clients")
-        refused.note_crowded("the node already has 2 clients")
+        refused.note_over_limit("the node already has 2 clients")
+        refused.note_over_limit("the node already has 2 clients")
     assert [line["refused"] for line in logged] == [1]
     assert (refused.crowded, refused.failed) == (2, 0)

@@ -44,7 +44,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     WINDOW_UPDATE,
     Broken,
     Call,
-    Connection,
+    Http2Connection,
     NotHttp2,
     frame,
 )
@@ -64,7 +64,7 @@ class Server:
     """A connection that answers by a function, and joins what it is told."""
 
     def __init__(self) -> None:
-        self.connection = Connection()
+        self.connection = Http2Connection()
         self.received: dict[int, list[bytes]] = {}
         self.ended: set[int] = set()
         self.cancelled: list[int] = []
@@ -84,7 +84,7 @@ class Server:
                 self.ended.add(call.stream)
 
 
-def sent(connection: Connection) -> bytes:
+def sent(connection: Http2Connection) -> bytes:
     """All that a connection sends now."""
     return b"".join(iter(connection.take, b""))
 
@@ -322,7 +322,7 @@ def test_a_client_without_a_header_table_is_answered() -> None:
 
 
 def test_other_protocols_are_told_apart_before_anything_is_sent() -> None:
-    connection = Connection()
+    connection = Http2Connection()
     assert connection.receive(b"P", 0.0) == []
     with pytest.raises(NotHttp2) as found:
         connection.receive(b"OST / HTTP/1.1\r\n", 0.0)
