@@ -116,4 +116,5 @@ trio.run(main)
 """
     loaded = subprocess.check_output([sys.executable, "-c", program, tmp_path / "n1"], text=True)
     assert "shards.node.node" in loaded
-    assert not [name for name in ("shards.api", "shards.serving", "protobuf") if name in loaded]
+    optional = "frontends.api", "frontends.grpc", "frontends.etcd", "protobuf", "hypercorn"
+    assert not [name for name in optional if name in loaded]

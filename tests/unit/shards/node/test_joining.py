@@ -16,8 +16,8 @@ from structlog.testing import capture_logs
 import quorate
 from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import free_port
+from tests.helpers.replicas import members
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.node.test_replica import members
 
 
 class Place:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any
 import pytest
 import trio
 import trio.testing
+from structlog.testing import capture_logs
 
 import quorate
 from quorate.ops.nodes import issuing
@@ -18,8 +20,14 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.frontends.monitoring.measured import CertificateNews
-from quorate.shards.node.maintenance import HAND_OVER_PATIENCE_S, follow_files, watch_space
+from quorate.shards.node.maintenance import (
+    HAND_OVER_PATIENCE_S,
+    follow_files,
+    log_expired_tokens,
+    watch_space,
+)
 from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.replica.system.access import EXPIRY
 from quorate.shards.runtime.process.certificate import NodeCertificateCheck
 from tests.helpers.by_snapshot import Engines
 
@@ -115,3 +123,32 @@ async def test_a_node_that_has_no_certificate_that_works_takes_any(tmp_path: Pat
     credentials = Credentials(files, check=NodeCertificateCheck())
     expired(tmp_path)
     assert credentials.refresh()
+
+
+class Leader:
+    """What a node that leads group 0 knows of the cluster."""
+
+    leads_cluster = True
+
+    def __init__(self, expires_s: float) -> None:
+        self.settings = {EXPIRY + "short": int(expires_s)}
+        self.logged: list[bytes] = []
+
+    async def log(self, record: bytes) -> int:
+        self.logged.append(record)
+        return 0
+
+
+async def test_a_leader_whose_clock_is_wrong_deletes_no_token(
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = time.time()
+    leader: Any = Leader(now_s + 86_400)
+    monkeypatch.setattr(time, "time", lambda: now_s)
+    with capture_logs() as said, trio.move_on_after(30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(log_expired_tokens, leader)
+            await trio.sleep(10)
+            now_s += 365 * 86_400
+    assert not leader.logged
+    assert [one["token"] for one in said] == ["short"]

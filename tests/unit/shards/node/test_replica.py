@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Callable
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,32 +19,10 @@ from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
+from tests.helpers.replicas import NAMES, configs, members
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
-NAMES = ("n1", "n2", "n3")
-
-
-def configs(tmp_path: Path, *names: str, groups: int = 3) -> dict[str, quorate.ReplicaConfig]:
-    port = free_port(len(names))
-    cluster = {name: f"127.0.0.1:{port + 100 + at}" for at, name in enumerate(names)}
-    return {
-        name: quorate.ReplicaConfig(
-            name=name, data=tmp_path / name, listen=f"127.0.0.1:{port + at}", cluster=cluster, groups=groups
-        )
-        for at, name in enumerate(names)
-    }
-
-
-@asynccontextmanager
-async def members(chosen: dict[str, quorate.ReplicaConfig]) -> AsyncIterator[dict[str, quorate.Replica]]:
-    """All of them, ready."""
-    async with AsyncExitStack() as stack:
-        found = {name: await stack.enter_async_context(quorate.Replica(one)) for name, one in chosen.items()}
-        with anyio.fail_after(GUARD_S):
-            for replica in found.values():
-                await replica.ready()
-        yield found
 
 
 @both_loops

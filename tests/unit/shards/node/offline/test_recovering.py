@@ -21,9 +21,9 @@ from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.node.offline import recovering
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
+from tests.helpers.replicas import NAMES, configs, members
 from tests.helpers.router_server import until
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.node.test_replica import NAMES, configs, members
 
 COUNTERS = [f"c{number}" for number in range(50)]  # Enough that each of three groups has some.
 

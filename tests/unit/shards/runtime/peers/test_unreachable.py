@@ -31,10 +31,10 @@ from quorate.shards.frontends.monitoring.rates import frame
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.process.config import Address
 from tests.helpers.devprocess import COMMAND, environment, free_port
+from tests.helpers.replicas import configs, members
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import ModelServer, until
 from tests.helpers.waiting import GUARD_S
-from tests.unit.shards.node.test_replica import configs, members
 from tests.unit.shards.runtime.peers.test_mux_connections import Owner
 
 Silent = Callable[[str], int]

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta, tzinfo
 from functools import partial
 from pathlib import Path
 
@@ -19,21 +17,12 @@ from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import SYSTEM, open_stream
-from quorate.router.links.tlslink import accept_secured, dial_secured
-from quorate.router.tls import TlsFailed
-from quorate.router.tls.certificates import CertificateError, Credentials
-from quorate.shards.runtime.process import certificate_expiry
-from quorate.shards.runtime.process.certificate import naming_warning
-from quorate.shards.runtime.process.certificate_expiry import certificate_ends, end_warnings
+from quorate.router.links.tlslink import dial_secured
+from quorate.router.tls.certificates import Credentials
+from tests.helpers.certificates import files
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
-
-
-def files(directory: Path, name: str | None) -> quorate.Tls:
-    """What ``name`` connects with; without a certificate if there is no name."""
-    own = None if name is None else directory / f"{name}.crt"
-    return quorate.Tls(directory / "ca.crt", own, own and own.with_suffix(".key"))
 
 
 @pytest.fixture(scope="module")
@@ -196,111 +185,6 @@ async def test_the_peer_port_refuses_a_clients_certificate(address: str, certs: 
     link.close()
 
 
-async def test_a_silent_connection_is_closed(certs: Path) -> None:
-    near, far = trio.socket.socketpair()
-    credentials = Credentials(files(certs, "n1"))
-    with near, pytest.raises(TlsFailed, match=r"no TLS handshake within 0\.1 s"):
-        await accept_secured(trio.SocketStream(far), SYSTEM, credentials, 0.1, refused=str.encode)
-    assert far.fileno() == -1
-
-
-def test_changed_files_are_used_and_broken_ones_reported_once(tmp_path: Path) -> None:
-    create_ca(tmp_path, 1)
-    create_node(tmp_path, "n1", (), 1)
-    credentials = Credentials(files(tmp_path, "n1"))
-    first = credentials.accepting
-    assert not credentials.refresh()
-    create_node(tmp_path, "n1", (), 1, force=True)
-    assert credentials.refresh()
-    second = credentials.accepting
-    assert second is not first
-    (tmp_path / "n1.key").write_text("half a ke")
-    assert not credentials.refresh()  # It may still be being written.
-    with pytest.raises(CertificateError, match=r"n1\.key has no private key"):
-        credentials.refresh()
-    assert not credentials.refresh()
-    assert credentials.accepting is second
-    create_node(tmp_path, "n1", (), 1, force=True)
-    assert credentials.refresh()
-
-
-@pytest.mark.parametrize("name", ["ca.crt", "n1.crt", "n1.key"])
-@pytest.mark.parametrize("kind", ["pipe", "too large"])
-def test_a_file_that_never_ends_leaves_the_former_certificate_in_use(
-    tmp_path: Path, name: str, kind: str
-) -> None:
-    create_ca(tmp_path, 1)
-    create_node(tmp_path, "n1", (), 1)
-    credentials = Credentials(files(tmp_path, "n1"))
-    first, path = credentials.accepting, tmp_path / name
-    good = path.rename(tmp_path / "good")
-    if kind == "pipe":
-        os.mkfifo(path)
-    else:
-        path.touch()
-        os.truncate(path, 1 << 40)
-    reason = "it is a pipe; put a regular" if kind == "pipe" else "it has more than 16,777,216 bytes"
-    assert not credentials.refresh()
-    with pytest.raises(CertificateError, match=f"cannot read {path}: {reason}"):
-        credentials.refresh()
-    if name != "n1.key":
-        with pytest.raises(CertificateError, match=reason):
-            certificate_ends(credentials.files)
-    assert credentials.accepting is first
-    good.replace(path)
-    assert not credentials.refresh()  # The same files as at the start.
-    create_node(tmp_path, "n1", (), 1, force=True)
-    assert credentials.refresh()
-
-
-def test_a_certificate_that_ends_soon_is_reported(tmp_path: Path) -> None:
-    create_ca(tmp_path, 100)
-    for name, days in (("soon", 29), ("later", 31)):
-        create_node(tmp_path, name, (), days)
-    (warning,) = end_warnings(certificate_ends(files(tmp_path, "soon")))
-    assert "soon.crt is valid until" in warning
-    assert end_warnings(certificate_ends(files(tmp_path, "later"))) == []
-
-
-def test_each_authority_in_the_files_that_ends_soon_is_reported(tmp_path: Path) -> None:
-    """While the CA is changed, the file has two. Tools other than Quorate's put others between."""
-    for name, days in (("old", 10), ("between", 20), ("new", 100)):
-        create_ca(tmp_path / name, days)
-    create_node(tmp_path / "new", "n1", (), 50)
-    own, trusted = tmp_path / "new" / "n1.crt", tmp_path / "new" / "ca.crt"
-    own.write_bytes(own.read_bytes() + (tmp_path / "between" / "ca.crt").read_bytes())
-    trusted.write_bytes(trusted.read_bytes() + (tmp_path / "old" / "ca.crt").read_bytes())
-    between, old = end_warnings(certificate_ends(files(tmp_path / "new", "n1")))
-    day = datetime.now(UTC) + timedelta(days=20)
-    assert f"the CA 'Quorate CA' in {own} is valid until {day:%Y-%m-%d}" in between
-    assert str(trusted) in old
-
-
-def test_a_certificate_that_has_ended_is_reported_as_expired(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    class Later(datetime):
-        @classmethod
-        def now(cls, tz: tzinfo | None = None) -> Later:
-            return cls.fromtimestamp(time.time() + 2 * 86_400, tz)
-
-    create_ca(tmp_path, 100)
-    create_node(tmp_path, "n1", (), 1)
-    monkeypatch.setattr(certificate_expiry, "datetime", Later)
-    (warning,) = end_warnings(certificate_ends(files(tmp_path, "n1")))
-    assert "n1.crt has expired at" in warning
-
-
-def test_a_certificate_that_names_another_host_is_reported(tmp_path: Path) -> None:
-    create_ca(tmp_path, 1)
-    create_node(tmp_path, "n1", ("n1.test", "*.shop.test", "10.0.0.1", "fd00::1"), 1)
-    named = "N1.test", "a.shop.test", "10.0.0.1", "fd00:0::1", "localhost"
-    assert naming_warning(files(tmp_path, "n1"), named) is None
-    warning = naming_warning(files(tmp_path, "n1"), [*named, "10.0.0.2", "a.b.shop.test"]) or ""
-    assert "does not name 10.0.0.2 and a.b.shop.test" in warning
-    assert "`quorate cert node NAME --host 10.0.0.2 --host a.b.shop.test`" in warning
-
-
 def test_files_that_cannot_be_used_are_named(tmp_path: Path, certs: Path) -> None:
     both = quorate.Tls(certs / "ca.crt", certs / "alice.crt", certs / "old.key")
     for tls, words in (
@@ -314,19 +198,3 @@ def test_files_that_cannot_be_used_are_named(tmp_path: Path, certs: Path) -> Non
     client = quorate.ReplicaConfig(name="n1", data=tmp_path, listen=config.listen, tls=files(certs, "alice"))
     with pytest.raises(quorate.StartError, match=r"alice\.crt is not a node's certificate; create one"):
         quorate.blocking.Replica(client).__enter__()
-
-
-def test_certificates_are_private_and_never_overwritten_by_mistake(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    folder = ["--dir", str(tmp_path / "certs")]
-    assert app.run(["cert", "client", "alice", *folder]) == 1
-    assert "create a CA first: quorate cert ca --dir" in capsys.readouterr().err
-    for words in (["ca"], ["node", "n1", "--host", "10.0.0.1"], ["client", "alice"]):
-        assert app.run(["cert", *words, *folder]) == 0
-    keys = list((tmp_path / "certs").glob("*.key"))
-    assert [key.stat().st_mode & 0o777 for key in keys] == [0o600] * 3
-    before = {key: key.read_bytes() for key in keys}
-    assert app.run(["cert", "client", "alice", *folder]) == 1
-    assert "alice.crt exists already; --force replaces it" in capsys.readouterr().err
-    assert {key: key.read_bytes() for key in keys} == before
