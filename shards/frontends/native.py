@@ -51,7 +51,7 @@ from quorate.shards.frontends.gate.gate import ITSELF, Denied
 from quorate.shards.frontends.gate.on_behalf import introduced
 from quorate.shards.logs import log
 from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.faults import Contained, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
@@ -102,7 +102,7 @@ class _Client:
         self.session = session
         """Its end of the TLS connection; None without TLS, and once it is closed."""
         self.name = ""
-        """What the client calls itself."""
+        """The name that the client has given."""
         self.is_congested = False
         """Whether a task waits until it has read its answers. The engine holds its reads back meanwhile."""
         self.is_paused = False
@@ -156,7 +156,7 @@ class ClientServer:
         return self.door.limits.all
 
     def name_of(self, connection: int) -> str:
-        """What a client calls itself; empty if its connection is closed."""
+        """The name that a client has given; empty if its connection is closed."""
         client = self._clients.get(connection)
         return "" if client is None else client.name
 
@@ -216,7 +216,7 @@ class ClientServer:
         waiting = list(self._open.values())
         with trio.move_on_after(DISMISS_S):
             while len(waiting) > DISMISSED_AT_ONCE:
-                self._accepting.cancel()
+                self._accepting.cancel()  # Otherwise dismissed clients could come back to this node.
                 await trio.sleep(DISMISS_PAUSE_S)
                 for _ in range(DISMISSED_AT_ONCE):
                     self._close(waiting.pop())
@@ -359,13 +359,7 @@ class ClientServer:
     ) -> None:
         """Starts a task for one connection, which ``end`` closes if the task fails."""
         if self._nursery is not None:  # Else the node stops.
-            self._nursery.start_soon(self._run, end, work, arguments)
-
-    async def _run(
-        self, end: Callable[[], object], work: Callable[..., Awaitable[None]], arguments: Sequence[object]
-    ) -> None:
-        with Contained(_WHAT, end):
-            await work(*arguments)
+            self._nursery.start_soon(run_contained, _WHAT, end, work, arguments)
 
     def _identify(self, client: _Client, hello: Hello) -> bool:
         """Asks the gate about a greeting, and answers it. False: a task does so, once the gate can tell."""
@@ -444,7 +438,7 @@ class ClientServer:
         protocol.negotiated = negotiate(hello.capabilities, self._capabilities)
         welcome = Welcome(
             protocol.negotiated.version, shard_map.cluster_id, self._node, self._boot_id, shard_map.version,
-            self._capabilities if hello.has_range else None,
+            capabilities=self._capabilities if hello.has_range else None,
         )
         if self._last_welcome[0] != welcome:
             self._last_welcome = welcome, encode_welcome(welcome)

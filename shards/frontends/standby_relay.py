@@ -56,7 +56,8 @@ def _services(config: NodeConfig) -> dict[str, Address]:
 
 
 def describe_ports(config: NodeConfig) -> str:
-    """What standbys need to pass connections on to this process, as JSON. Raises :class:`StartError`."""
+    """Describes this process's ports as JSON, so that standbys can relay to them. Raises
+    :class:`StartError`."""
     ports = {name: reachable_address(config, address) for name, address in _services(config).items()}
     ports["clients"] = address_text(config.advertise)
     for address, namespace in config.etcd_settings.advertise:
@@ -85,7 +86,7 @@ class RelayedConnections:
         self._taken: Final[dict[trio.CancelScope, str]] = {}
         """With the client's host."""
         self._unread: Final[dict[trio.CancelScope, float]] = {}
-        """Those that wait for their clients to read, and since when; the longest first."""
+        """Connections that wait for their clients to read, and since when; the longest first."""
 
     def has_room(self) -> bool:
         """Whether there is a place for another connection. May end one for that."""

@@ -1,7 +1,7 @@
 """Lets administrators back in who are locked out.
 
-``quorate access recover`` leaves a file in a node's data directory. Whoever can write there has all of its
-data anyway. The node asks group 0 to log a user with the token in the file, and removes the file.
+``quorate access recover`` leaves a file in a node's data directory. A user who can write there has all of
+its data anyway. The node asks group 0 to log a user with the token in the file, and removes the file.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ for. It then collects everything that has arrived, so that one round handles it 
 
 A pass of the event loop costs as much as a small round. While packets follow one another closely, a node with
 a process of its own therefore waits for them itself, and lets other tasks run every few milliseconds. With
-many clients and no idle processor it runs its rounds at intervals instead, see :class:`Gathering`.
+many clients and no idle CPU it runs its rounds at intervals instead, see :class:`Gathering`.
 
 In a user's process KeyboardInterrupt is for the user's code. The tasks of nodes and clients are protected
 from it: otherwise it could be raised in the middle of a round.
@@ -34,8 +34,7 @@ from quorate.shards.runtime.process.round_pacing import Gathering
 HAND_OVER_S: Final = 1.0
 HOLD_MS: Final = 5
 """While a sync runs, the next round waits for its end, at most this long. Entries that arrive meanwhile have
-to wait for the next sync anyway; one round for each sync, instead of one for each packet, saves processor
-time."""
+to wait for the next sync anyway; one round for each sync, instead of one for each packet, saves CPU time."""
 BLOCK_MS: Final = 1
 """How long the driver may block the event loop while it waits for the next packet."""
 BUSY_S: Final = 0.002
@@ -54,11 +53,11 @@ class Rounds(Protocol):
 
     @property
     def timing(self) -> Timing:
-        """That of the cluster."""
+        """The cluster's timing."""
 
     @property
     def ready(self) -> bool:
-        """Whether every group here knows its leader."""
+        """Whether every local group knows its leader."""
 
     def round(self, send: Callable[[Effects], object]) -> Effects:
         """Handles the inbox and whatever is due. Effects that must not wait for the end go to ``send``."""
@@ -68,7 +67,7 @@ class Rounds(Protocol):
 
 
 class Leaderships(Protocol):
-    """Those of the node's groups."""
+    """The leaderships of the node's groups."""
 
     def leave(self) -> None:
         """Starts to hand them over, since the node is about to stop."""
@@ -100,9 +99,8 @@ class DirectWait:
         interval_s = self._gathering.interval_s(ended)
         left_s = interval_s - (ended - began)
         if left_s > 0:
-            time.sleep(
-                left_s
-            )  # Blocks the event loop on purpose: the node owns it, and no input may wake it.
+            # Blocks the event loop on purpose: the node owns it, and no input may wake it.
+            time.sleep(left_s)
         return interval_s > 0
 
 
@@ -129,7 +127,7 @@ class Waker:
         self._is_running = False
         """Whether the task runs now, and no other."""
         self._works: dict[Callable[[], object], None] = {}
-        """What the task does besides rounds."""
+        """Work that the task does besides rounds."""
 
     def soon(self, work: Callable[[], object]) -> bool:
         """Makes the task do ``work`` before it sleeps, and before its next round: so clients in the process

@@ -1,4 +1,4 @@
-"""What primitives use in the groups that a node leads. The leader of group 0 asks for it, for quotas."""
+"""Counts the usage of primitives in the groups that a node leads, when group 0's leader asks for quotas."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ FRESH_S: Final = 0.2
 """Counts of waiting calls and watches serve all questions that come within this time."""
 
 GatewayUse = Callable[[], tuple[PrimitiveId, int, int] | None]
-"""Returns the key space of a port for etcd, with the watches and the waiting calls of its clients."""
+"""Returns the key space of an etcd endpoint, with the watches and the waiting calls of its clients."""
 
 
 class NamespaceUse:
-    """Answers these questions."""
+    """Counts stored bytes, waiting calls and watches."""
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,

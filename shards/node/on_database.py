@@ -70,8 +70,8 @@ async def run_on_database(
     platform = SystemPlatform()
     await prepare_node(config, platform.network)
     settings = RoleSettings(
-        config.name, address_text(config.advertise), release(), round(database.takeover_s * 1000),
-        database.is_lossless, describe_ports(config),
+        config.name, address_text(config.advertise), release(), takeover_ms=round(database.takeover_s * 1000),
+        is_lossless=database.is_lossless, ports=describe_ports(config),
     )
     with ExitStack() as opened:
         try:
@@ -82,7 +82,7 @@ async def run_on_database(
         connection = opened.enter_context(closing(Connection(database.url, database.takeover_s)))
         host = _Host(cache)
         journal = PostgresJournal(connection, database.schema)
-        roles = Roles(journal, host, settings, platform.clock, platform.random, cache.seen)
+        roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
@@ -230,7 +230,7 @@ class _Host:
 
 
 class _Platform:
-    """See :class:`quorate.shards.node.platform.Platform`: this computer, with the journal as its disk."""
+    """See :class:`quorate.shards.node.platform.Platform`: this host, with the journal as its disk."""
 
     def __init__(self, tenure: _Tenure, process: DatabaseProcess, network: Network) -> None:
         system = SystemPlatform()

@@ -1,6 +1,6 @@
-"""What a node runs on: the network, the clock, randomness, and the place of its store.
+"""A node's platform: the network, the clock, randomness, and the place of its store.
 
-:class:`SystemPlatform` is this computer. The simulator passes in its own :class:`Platform`, and the same code
+:class:`SystemPlatform` is this host. The simulator passes in its own :class:`Platform`, and the same code
 runs over a simulated network and disk.
 """
 
@@ -43,7 +43,7 @@ from quorate.shards.storage.store.space import DiskSpace
 from quorate.shards.storage.store.syncer import EventLoop, SyncThread
 
 _CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""It keeps counting while the computer sleeps. Otherwise a replica would take old proofs for fresh ones."""
+"""It keeps counting while the host is suspended. Otherwise a replica would take old proofs for fresh ones."""
 
 
 class ClosingSyncer(Syncer, Protocol):
@@ -73,7 +73,7 @@ class NodeStore(NamedTuple):
 
 
 class Platform(Protocol):
-    """What one start of a node runs on."""
+    """The surroundings of one start of a node."""
 
     @property
     def network(self) -> Network:
@@ -89,11 +89,11 @@ class Platform(Protocol):
 
     @property
     def salt(self) -> bytes:
-        """The salt of a cluster that this node founds; empty for a random one."""
+        """The salt of a cluster that this node bootstraps; empty for a random one."""
 
     @property
     def usage(self) -> Usage:
-        """Memory and processor time of the process."""
+        """Memory and CPU time of the process."""
 
     def open_store(self, config: NodeConfig) -> AbstractContextManager[NodeStore]:
         """Opens the node's directory and store for a ``with`` block. If the block ends with an error that
@@ -101,12 +101,12 @@ class Platform(Protocol):
 
 
 class SystemClock:
-    """The computer's monotonic clock."""
+    """The host's monotonic clock."""
 
     __slots__ = ()
 
     def monotonic_ms(self) -> int:
-        """Milliseconds since an arbitrary point. They go on while the computer sleeps, and changes of the
+        """Milliseconds since an arbitrary point. They go on while the host sleeps, and changes of the
         wall clock do not affect them."""
         return time.clock_gettime_ns(_CLOCK) // 1_000_000
 
@@ -116,7 +116,7 @@ class SystemClock:
 
 
 class SystemPlatform:
-    """This computer. Raises :class:`StartError` if ``QUORATE_SALT`` is malformed."""
+    """This host. Raises :class:`StartError` if ``QUORATE_SALT`` is malformed."""
 
     def __init__(self) -> None:
         self.network: Final[Network] = SYSTEM

@@ -14,7 +14,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.router.wire.connection import Hello
 from quorate.shards.engine.engine import Engine
 
-_STARTING: Final = "the node is still applying what the former active process has written"
+_STARTING: Final = "the node is still applying what the previous active process has written"
 
 
 class Rollbacks:

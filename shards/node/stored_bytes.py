@@ -27,7 +27,7 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.quotas import Kind
 
 PAUSE_S: Final = 0.02
-"""Pause between two slices. So counting takes a few percent of a processor."""
+"""Pause between two slices. So counting takes a few percent of a CPU."""
 SLICE_ROWS: Final = 500
 SLICE_BYTES: Final = 256 << 10
 KEPT_S: Final = 600.0
@@ -35,7 +35,7 @@ KEPT_S: Final = 600.0
 
 
 class _Count(NamedTuple):
-    """What a partition stores."""
+    """The size of a partition."""
 
     size: int
     epoch: int

@@ -21,7 +21,7 @@ from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.wire.status import Status
 
 EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
-"""What handles and conversions raise. Anything else is a bug."""
+"""The errors of handles and conversions. Anything else is a bug."""
 TEXT_CHARS_MAX: Final = 400
 """Clients of gRPC limit the size of trailers."""
 _NO_SESSION: Final = "the session has ended, or a balancer has sent this call to another node; open another"

@@ -1,7 +1,7 @@
 """Serves ``quorate.v1`` at the node's address ``--grpc``. Other nodes do not load this.
 
 Each session is a client inside this process with its caller's rights, so the engine checks rights and quotas
-as for everybody. A node forwards calls, but no watches. So for groups without a replica here, that client
+as for any client. A node forwards calls, but no watches. So for groups without a replica here, that client
 also connects to other nodes, as its caller.
 """
 
@@ -61,8 +61,9 @@ class GrpcPort:
         """For the metrics."""
         door, service = self.port.door, self._service
         return GrpcCounts(
-            door.connections, door.limits.all, door.refused.crowded, door.refused.failed,
-            self.port.unauthenticated_calls + service.unauthenticated_calls, len(service.sessions),
+            connections=door.connections, connections_max=door.limits.all, refused=door.refused.crowded,
+            failed=door.refused.failed, sessions=len(service.sessions),
+            unauthenticated_calls=self.port.unauthenticated_calls + service.unauthenticated_calls,
         )
 
     def trouble(self) -> str:

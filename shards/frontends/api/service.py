@@ -43,7 +43,7 @@ STREAMS_MAX: Final = 32_768
 
 
 class Login(NamedTuple):
-    """Who calls."""
+    """An identified caller."""
 
     caller: Caller
     token: str

@@ -64,7 +64,7 @@ class Session:
         self.timeout_s: Final = timeout_s
         self.handles: Final[dict[tuple[str, bytes], Any]] = {}
         self.kv_leases: Final[dict[Hashable, Held]] = {}
-        """Those that end with the session. Each keeps the client's lease alive."""
+        """The leases that end with the session. Each keeps the client's lease alive."""
         self.ended: Final = trio.Event()
         self._connect: Final = connect
         self._tell: Final = tell
@@ -242,7 +242,7 @@ class Session:
                         self._promise([number])
                         await self._until_let_go(dropped)
                     if not held.remaining() and not held.lost:
-                        held.abandon()  # The queue counts the attempt of a task whose time limit is over.
+                        held.abandon()  # The queue counts the attempt of a task that has timed out.
                     raise Interrupted  # A block that succeeds would complete a task.
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""Serves clients of etcd. Nothing here is imported unless a node has a port for them.
+"""Serves clients of etcd. Nothing here is imported unless a node serves the etcd API.
 
 - ``serving/``: etcd's part of the port; ``wire/``: etcd's messages
 - ``services/``: one file for each of etcd's services; ``watching/``: its watches

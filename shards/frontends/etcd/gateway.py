@@ -1,7 +1,8 @@
 """Serves the key space of one namespace to clients of etcd, at one address of the node.
 
-Each caller acts through a client of Quorate inside this process, which has the caller's rights, so that
-nothing is checked here that is not checked for everybody. """
+Each caller acts through a client of Quorate inside this process, which has the caller's rights. So the engine
+checks its rights and quotas, as for any client.
+"""
 
 from __future__ import annotations
 
@@ -76,21 +77,20 @@ NEARLY_FULL: Final = 0.9
 CREATE_S: Final = 1.0
 """The pause before the key space is asked for again, if the cluster has refused it."""
 LATE_S: Final = 1.0
-"""How often direct calls are looked for that take too long, and clients that are idle."""
+"""How often the gateway checks for direct calls that have timed out, and for idle clients."""
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """Returns the fields of its answer, or the encoded answer."""
 
 
 class _Session:
-    """What one caller uses of the key space."""
+    """One caller's client, and its calls to the key space."""
 
     def __init__(
         self, space: KeySpace, lines: Lines, random: Random, driver: ClientDriver, direct: DirectCalls
     ) -> None:
         self.space: Final = space
         self.driver: Final = driver
-        """That of the caller's client."""
         self.direct: Final = direct
         self.feed: Final = lines.feed
         self.random: Final = random
@@ -144,7 +144,9 @@ class Gateway:
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
         self._usage: Final = ClientUsage(namespace, lambda: node.cluster.settings, gate.audit)
-        self._source: Final = Source(self._view, address, namespace, partial(connect, ITSELF), gate, soon)
+        self._source: Final = Source(
+            self._view, address, namespace, partial(connect, ITSELF), gate=gate, soon=soon
+        )
         self._feed: Feed | None = None
         self._lines: Lines | None = None
         self._own: KeySpace | None = None
@@ -153,8 +155,8 @@ class Gateway:
         self._lack = ""
         """Why the cluster refuses to create the key space."""
         self._probes: Final = Probes(
-            int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, self._ready,
-            lambda: self.watches,
+            int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, ready=self._ready,
+            watches=lambda: self.watches,
         )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
         unary = {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()}
@@ -382,14 +384,14 @@ class Gateway:
         space.keeper = lines.feed.space
         direct = DirectCalls(
             driver, space.ref, self._view.headers, self._soon,
-            lambda error: self._logins.explained(caller, failure_of(error)), self.port.begin,
+            explain=lambda error: self._logins.explained(caller, failure_of(error)), leave=self.port.begin,
         )
         return _Session(space, lines, self._random, driver, direct)
 
     # --- Direct calls ---------------------------------------------------------------------------------
 
     def _direct(self, method: Callable[[DirectCalls, Link, Call, bytes], bool]) -> Direct:
-        """Has a method begin calls, unless only a task can do that."""
+        """Wraps a direct method, so that a task takes the calls that the method cannot begin."""
 
         def begin(link: Link, call: Call, message: bytes) -> None:
             peer = link.peer(call)
@@ -535,7 +537,7 @@ class Gateway:
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
-        """``AuthStatus``: answers everybody, and so does not tell the revision."""
+        """``AuthStatus``: answers any caller, and so does not tell the revision."""
         await self._until_ready(is_stream=False)
         answer = {"header": self._header(0), "enabled": self._logins.are_needed(peer), "authRevision": 1}
         return encode("AuthStatusResponse", answer)

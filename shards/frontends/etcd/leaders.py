@@ -32,7 +32,7 @@ class Group(Protocol):
         """The node that leads it; 0 if there is none, as far as this node knows."""
 
     def patience(self) -> float:
-        """The factor for time limits, by the election timeout."""
+        """The factor for timeouts, by the election timeout."""
 
 
 class Leaders:
@@ -104,5 +104,5 @@ class Leaders:
 
 
 def no_leader() -> Failure:
-    """What a call is told that cannot do without a leader."""
+    """The failure for a call that needs a leader."""
     return Failure(Status.UNAVAILABLE, NO_LEADER)

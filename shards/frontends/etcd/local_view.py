@@ -1,6 +1,6 @@
-"""What a node knows of a key space without asking other nodes: what its own replica has applied.
+"""Reads a key space from the node's own replica, without asking other nodes.
 
-A node without a voting replica of the key space's group knows what the group's leader has told it last.
+A node without a voting replica of the key space's group uses the last answer of the group's leader.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class LocalView:
         return driver if driver is not None and driver.replica.is_voter and not driver.is_halted else None
 
     def patience(self) -> float:
-        """The factor for time limits, by the election timeout."""
+        """The factor for timeouts, by the election timeout."""
         return self._engine.timing.patience
 
     def leader(self) -> NodeId:
@@ -143,7 +143,10 @@ class LocalView:
         shard_map, slot = self._engine.shard_map, found.primitive.slot
         epoch = 0 if shard_map is None else shard_map.epoch(slot)
         return self._answer(
-            Query(slot, epoch, found.primitive, 0, EtcdMachine.TYPE, op, Read.SEQUENTIAL, 0, [], b"")
+            Query(
+                slot, epoch, found.primitive, partition=0, type=EtcdMachine.TYPE, op=op, read=Read.SEQUENTIAL,
+                bound=0, args=[], body=b"",
+            )
         )
 
     def _answer(self, query: Query) -> bytes | None:

@@ -38,7 +38,7 @@ NAME: Final = "etcd"
 REQUEST_S: Final = 7.0
 """A request that takes longer fails, as with etcd. Its client may have a shorter limit of its own."""
 FEED_BYTES: Final = 32 << 20
-"""What a watch of the whole key space buffers."""
+"""The buffer of a watch of the whole key space."""
 ANSWER_BYTES_MAX: Final = 512 << 20
 """The entries of one answer: their keys and values, and ``etcd_reading.ENTRY_BYTES`` for each."""
 FIRST: Final = 1
@@ -46,7 +46,7 @@ FIRST: Final = 1
 
 
 class State(NamedTuple):
-    """What is known of the whole key space."""
+    """The range of revisions of a key space."""
 
     revision: int
     oldest: int

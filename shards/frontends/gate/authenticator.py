@@ -63,7 +63,7 @@ class Authenticator:
                     self._remember(stored, fingerprint_of(secret))
 
     def _fingerprint(self, token: Token) -> bytes:
-        """That of the token's secret; empty if the node does not know it yet."""
+        """The fingerprint of the token's secret; empty if the node does not know it yet."""
         found = self._fingerprints.get(token.hash)
         if found is None:
             found = fingerprint_in(token.hash)

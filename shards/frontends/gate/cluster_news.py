@@ -19,10 +19,11 @@ from quorate.primitives.wire.records import Query, Read, Type, encode_query
 from quorate.shards.replica.system.timing import Timing
 
 PATIENCE_S: Final = 1.0
-"""With the usual timing, a client waits so long for the answer. Then it looks for another node."""
+"""With the usual timing, a client waits so long for the answer. Then it tries another node."""
 _PAUSE_S: Final = 0.02
 QUESTION: Final = encode_query(Query(
-    SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.STALE, 0, ["", "", "", 1, 0], b""
+    slot=SlotId(GROUP_SLOT), epoch=0, primitive=CATALOG_ID, partition=0, type=Type.CATALOG, op=CatalogOp.LIST,
+    read=Read.STALE, bound=0, args=["", "", "", 1, 0], body=b"",
 ))
 """A read from this node's replica of group 0 that may be no older than the question. The replica answers once
 the leader has told up to where the log is committed, and all of that is applied here."""

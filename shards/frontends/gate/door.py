@@ -55,7 +55,7 @@ class Visit:
 
     def __init__(self, shown: Caller, end: Callable[[Denial], object]) -> None:
         self.shown = shown
-        """What the connection itself says about the caller: its address and certificate."""
+        """The caller as the connection shows it: its address and certificate."""
         self.end = end
         """Closes the connection. Each port replaces it by a function that says why in its protocol."""
         self.certificate: Certificate | None = None
@@ -75,7 +75,7 @@ class Entrance(NamedTuple):
     serve: Callable[[Any, Transfer, Visit], object]
     """Takes the stream of a connection after its TLS handshake, with what reads and writes it."""
     refusal: Callable[[Denial], bytes]
-    """What a client gets that the port does not serve at all."""
+    """Encodes the reply to a client that the port does not serve at all."""
     transfer: Transfer
     poller: Poller | None
     may_use_tls_1_2: bool = False
@@ -86,7 +86,7 @@ class Door:
     """The connections of one port."""
 
     def __init__(self, gate: Gate, name: str, limits: ClientLimits, greeting_s: float = GREETING_S) -> None:
-        """``name`` is for messages, such as "the port for etcd"."""
+        """``name`` is for messages, such as "this node"."""
         self.gate: Final = gate
         self.limits: Final = limits
         self.greeting_s: Final = greeting_s

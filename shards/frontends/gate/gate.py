@@ -90,8 +90,8 @@ class Gate:
     # --- Who a caller is ------------------------------------------------------------------------------
 
     def look(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial | None:
-        """Who calls, or why it is refused; None if only :meth:`decide` can tell. ``shown`` is what the
-        connection says about the caller. Without ``needs_news``, the users that the node knows will do."""
+        """Returns the caller or its denial; None if only :meth:`decide` can tell. ``shown`` has the address
+        and certificate of the connection. Without ``needs_news``, the users that the node knows will do."""
         if self._must_ask(shown, token, needs_news) or (token and self._tokens.is_slow(token)):
             return None
         return self._judge(shown, token)

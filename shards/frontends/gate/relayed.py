@@ -23,7 +23,7 @@ _HOST_BYTES: Final = 63
 
 
 def label_of(host: str, key: bytes) -> bytes:
-    """What a standby sends before the bytes of a client at ``host``."""
+    """The label that a standby sends before the bytes of a client at ``host``."""
     named = host.encode()[:_HOST_BYTES].ljust(_HOST_BYTES)
     return _MARK + hmac.digest(key, named, "sha256") + named
 

@@ -1,4 +1,4 @@
-"""A port for gRPC: accepts clients, and runs their calls. ``etcd/`` and ``api/`` supply the methods.
+"""A gRPC server: accepts clients, and runs their calls. ``etcd/`` and ``api/`` supply the methods.
 
 - ``port.py``: the listener and its tasks; ``dialect.py``: what differs between the interfaces
 - ``link.py``: one client's connection; ``plain_http.py``, ``websocket.py``: HTTP/1 on the same port

@@ -1,4 +1,4 @@
-"""What the services need to answer calls."""
+"""The caller of a call, and the errors that end it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 
 
 class Peer(NamedTuple):
-    """Who makes a call."""
+    """The client that makes a call."""
 
     caller: Caller
     """The address, and the user whose certificate the client has shown."""

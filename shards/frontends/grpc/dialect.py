@@ -1,4 +1,4 @@
-"""What a port has to know of the interface that it serves, besides the methods."""
+"""The texts and limits in which the etcd API and the gRPC API differ."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class Dialect:
         self.name: Final = name
         """For the log: "the port for NAME"."""
         self.stopped: Final = stopped
-        """What streams are told when the port closes."""
+        """The status text for streams when the port closes."""
         self.overloaded: Final = overloaded
-        """What a call is told whose connection holds too many bytes of requests."""
+        """The status text for a call whose connection holds too many bytes of requests."""
         self.urgent: Final = urgent
         """How the paths of the streams end that never wait for others: leases would end."""
         self.weigh: Final = weigh

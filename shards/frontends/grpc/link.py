@@ -2,6 +2,20 @@
 
 Each call passes through here, so this is compiled, unlike the tasks in
 :mod:`quorate.shards.frontends.grpc.port`.
+
+A link begins *unauthenticated*. HTTP/2 has no login: the token comes in the headers of each call. So the link
+parses a little at a time, and *screens* the calls so far: it asks the gate about their tokens. Three things
+can happen:
+
+- The gate knows the caller. The link is *admitted*, and parses without screening from now on.
+- The gate refuses. The link stays, and may have a few small calls, which are enough to log in.
+- The gate cannot tell yet. The link is *checked*: it reads nothing until the port calls :meth:`Link.go_on`.
+
+Admission only lifts limits. It grants no right, since the next call may carry another token: each method asks
+the gate again. When the token that admitted the link ends, :meth:`Link.lapse` restores the limits.
+
+The trap is in that last step. A refusal tells the client that its call has had no effect, so the link must
+never refuse a call that began while it was admitted.
 """
 
 from __future__ import annotations
@@ -62,7 +76,7 @@ class Carrier(Protocol):
 
 
 class Tasks(Protocol):
-    """What a port does for its links."""
+    """The port, as its links see it."""
 
     def now(self) -> float:
         """The present time in seconds."""
@@ -123,14 +137,14 @@ class Link:
         """Whether the link waits for the gate. It reads nothing meanwhile, so a user's first calls can be of
         any size and number."""
         self._unscreened = b""
-        """What has arrived and waits for that."""
+        """Received bytes that wait for the gate."""
         self._held_bytes = 0
         """The calls of an unauthenticated client, as last counted."""
         self._admitted_calls: set[Call] = set()
         """Calls that began before the gate took its admission back. Refusing one would say that it has had no
         effect."""
         self._peer = Peer(caller, number, "", False)
-        """Who has made the last call."""
+        """The caller of the last call."""
         self._direct: Final = direct
         self._http: Final = http
         self._tasks: Final = tasks
@@ -167,11 +181,11 @@ class Link:
 
     @property
     def carrier(self) -> Carrier:
-        """What carries the client's plain requests."""
+        """The protocol that carries the client's plain requests."""
         return self.connection if self._plain is None else self._plain
 
     def peer(self, call: Call) -> Peer:
-        """Who has made a call."""
+        """The caller of a call."""
         request, last = call.request, self._peer
         if request.token != last.token or request.needs_leader != last.needs_leader:
             self._peer = Peer(last.caller, last.connection, request.token, request.needs_leader)
@@ -376,7 +390,7 @@ class Link:
         carrier.end(call)
 
     def leave(self) -> None:
-        """Has the client make further calls elsewhere, and ends its streams."""
+        """Tells the client to make further calls elsewhere, and ends its streams."""
         self.is_leaving = True
         if self._plain is None:
             self.connection.leave()

@@ -1,4 +1,4 @@
-"""What the methods of the services look like to what calls them: gRPC, or JSON."""
+"""The interface of the services' methods. It is the same for calls over gRPC and as JSON."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Exchange(Protocol):
 
     @property
     def peer(self) -> Peer:
-        """Who makes the call."""
+        """The caller."""
 
     async def receive(self) -> bytes | None:
         """Returns the client's next message; None: it sends no more."""

@@ -1,4 +1,4 @@
-"""HTTP/1 on the port for gRPC: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
+"""HTTP/1 on a gRPC port: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
 
 Requests come out as the same calls and events as those of HTTP/2."""
 
@@ -69,7 +69,7 @@ class PlainHttp:
 
     @property
     def kept_bytes(self) -> int:
-        """What has arrived and is not handled, and what waits to be sent."""
+        """Bytes that have arrived and are not handled, or wait to be sent."""
         return len(self._in) + self._out_bytes
 
     def under_way(self) -> list[Call]:

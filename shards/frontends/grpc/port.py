@@ -1,4 +1,4 @@
-"""A port for gRPC: accepts connections, and runs the calls that need a task.
+"""A gRPC server: accepts connections, and runs the calls that need a task.
 
 A connection has no task of its own. If a client breaks the protocol, its connection is closed. If a call
 fails, nothing else is affected.
@@ -6,7 +6,7 @@ fails, nothing else is affected.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, NoReturn
 
@@ -31,7 +31,7 @@ from quorate.shards.frontends.grpc.plain_http import Http
 from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.faults import Contained, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 NEARLY_FULL: Final = 0.9
@@ -150,7 +150,7 @@ class Port:
         client.silent = {call.stream for call in silent}
 
     async def leave(self) -> None:
-        """The node is about to stop: has clients make further calls elsewhere, and waits for those under way,
+        """The node is about to stop: sends further calls to other nodes, and waits for those under way,
         for up to ``LEAVE_S``. Streams end at once, so that clients go on with them at another node."""
         self._left = trio.Event()
         for link in list(self._open):
@@ -209,7 +209,7 @@ class Port:
         if limit.cancelled_caught:
             fail(Status.DEADLINE_EXCEEDED, LATE)
             if trio.current_time() >= limit.deadline:
-                link.connection.cancel(call)  # Nobody waits for what is still unsent.
+                link.connection.cancel(call)  # The client no longer waits for the unsent rest.
         link.flush()
 
     def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
@@ -376,7 +376,7 @@ class Port:
     ) -> None:
         """Starts a task. If it fails, ``end`` is called."""
         if self._nursery is not None:  # Else the port is being closed.
-            self._nursery.start_soon(_contain, self._what, end, work, arguments)
+            self._nursery.start_soon(run_contained, self._what, end, work, arguments)
 
     def _serve(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
         if isinstance(transfer, TlsTransfer):
@@ -384,7 +384,10 @@ class Port:
         wire = SocketLink(
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )
-        link = Link(wire, visit.shown, self._next, self._direct, self._http, self, self._dialect)
+        link = Link(
+            wire, visit.shown, self._next, direct=self._direct, http=self._http, tasks=self,
+            dialect=self._dialect,
+        )
         self._next += 1
         self._open[link] = _Client(link, visit)
         visit.end = partial(self._deny, link)
@@ -429,11 +432,3 @@ class Port:
         link.wire.close()
         if self._left is not None and not self._open:
             self._left.set()
-
-
-async def _contain(
-    what: str, end: Callable[[], object] | None, work: Callable[..., Awaitable[None]],
-    arguments: Sequence[object],
-) -> None:
-    with Contained(what, end):
-        await work(*arguments)

@@ -42,7 +42,7 @@ def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
 
 
 def frame_head(size: int) -> bytes:
-    """What precedes a text of so many bytes. ``wsproto`` would copy the text, however large it is."""
+    """The frame header for a text of this size. ``wsproto`` would copy the text, however large it is."""
     if size < 126:
         return _WHOLE_TEXT + size.to_bytes(1, "big")
     if size < 1 << 16:

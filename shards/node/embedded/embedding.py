@@ -34,7 +34,7 @@ from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartE
 Failed = Callable[[StartError | NodeFailed], object]
 """Called with the error of a node that cannot start, or that had to stop."""
 GROUPS: Final = 4
-"""Default number of data groups. An embedded node uses one processor at most."""
+"""Default number of data groups. An embedded node uses one CPU at most."""
 GROUPS_MAX: Final = SLOTS
 _NAME: Final = "(embedded)"
 """No node of a cluster can have this name, so neither kind of node can open a directory of the other."""
@@ -174,10 +174,9 @@ def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyn
     Raises the errors of :func:`~quorate.shards.node.node.run_node`. If the node fails, the block is cancelled
     first."""
     if trio.lowlevel.in_trio_task():
-        return _running_here(config, failed)
-    from quorate.shards.node.embedded.asyncio_node import (
-        AsyncioNode,  # Programs on trio need not load asyncio.
-    )
+        return _running_on_trio(config, failed)
+    # Programs on trio need not load asyncio.
+    from quorate.shards.node.embedded.asyncio_node import AsyncioNode
 
     return AsyncioNode(config)
 
@@ -216,7 +215,7 @@ class _TrioNode:
 
 @asynccontextmanager
 @trio.lowlevel.enable_ki_protection
-async def _running_here(config: NodeConfig, failed: Failed | None) -> AsyncGenerator[LocalNode, None]:
+async def _running_on_trio(config: NodeConfig, failed: Failed | None) -> AsyncGenerator[LocalNode, None]:
     raised: BaseException | None = None
     credentials = credentials_of(config)
     task = _NodeTask(config, failed)

@@ -38,8 +38,7 @@ class NodeThread:
         """The node's ``host:port`` for clients, once the store is open and the node listens. Otherwise the
         error that :attr:`ended` has."""
         self.ready: Final[Future[None]] = _uncancellable()
-        """Done once every group here has a leader and the node serves clients. Fails if the node ends before.
-        """
+        """Done once every local group has a leader and the node serves clients. Fails if it ends before."""
         self.ended: Final[Future[None]] = _uncancellable()
         """Done once the node has ended and its store is closed. Has the error if the node could not start or
         had to stop; see :func:`~quorate.shards.node.node.run_node`."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
+from functools import partial
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -71,7 +72,7 @@ _RAISED: Final = {
 
 
 class Remains(NamedTuple):
-    """What has survived of a group."""
+    """The surviving replica of a group."""
 
     group: GroupId
     slots: int
@@ -238,7 +239,7 @@ class Survivor:
         self.missing.difference_update(best)
 
     def remains(self) -> list[Remains]:
-        """What has survived of each group."""
+        """Describes the surviving replica of each group."""
         found, owners = [], list(self.state.shard_map.owners)
         for group, taken in self._older.items():
             for slot in taken:
@@ -246,14 +247,18 @@ class Survivor:
         for group in sorted({*self.state.placements, *self._sources}):
             slots = owners.count(group)
             if group not in self._sources:
-                found.append(Remains(group, slots, False, Term(0), Index(0), True))
+                found.append(
+                    Remains(group, slots, voter=False, term=Term(0), last=Index(0), is_lost=True)
+                )
                 continue
             source, stored = self._sources[group]
             term, last = _end(self._stores[source], stored)
             members, replica = stored.membership, stored.identity.replica
-            former = stored.identity.group if group in self._older else None
+            origin = stored.identity.group if group in self._older else None
             voter = replica in members.incoming or replica in members.outgoing
-            found.append(Remains(group, slots, voter, term, last, False, source, former))
+            found.append(
+                Remains(group, slots, voter, term, last, is_lost=False, source=source, former=origin)
+            )
         return found
 
     def recover(
@@ -262,7 +267,7 @@ class Survivor:
     ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
         an interruption it must be repeated before the node starts. ``known``: the last revision that is left
-        of the former cluster, by group; by default that of the group's state. ``skipped``: how many ids and
+        of the old cluster, by group; by default that of the group's state. ``skipped``: how many ids and
         positions each generator and queue skips."""
         last = max(
             self._applier(stored, store).revision
@@ -273,24 +278,24 @@ class Survivor:
         incarnation = revision >> INCARNATION_SHIFT
         owned: dict[int, tuple[int, int]] = {}
         replicas = self._identities()
+        keep = partial(self._keep, revision=revision, known=known, skipped=skipped)
         # Older replicas first, since newer ones of other stores replace the node's own.
         for group in {**self._older, **self._sources}:
             if group != SYSTEM_GROUP:
-                for slot, epoch in self._keep(
-                    group, replicas[group], revision, [], known, skipped
-                ).items():
+                for slot, epoch in keep(group, replicas[group], records=[]).items():
                     owned[slot] = max(owned.get(slot, (0, 0)), (epoch, group))
         owners, epochs = self._begin_again(replicas, owned, revision, skipped)
         next_group = max(self.state.next_group, max(replicas) + 1)
         next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
         report = [time_s, self.info.name, incarnation]
         record = recover_record(
-            self.node, cluster_id, replicas, next_group, next_replica, owners, epochs, report
+            self.node, cluster_id, replicas, next_group=next_group, next_replica=next_replica, owners=owners,
+            epochs=epochs, report=report,
         )
         is_known = self.info == self.state.shard_map.nodes[self.node]
         records = [record] if is_known else [record, node_record(self.info)]
         # Last, since everything before can be repeated.
-        self._keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], revision, records, known, skipped)
+        keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation
 
     def _identities(self) -> dict[GroupId, ReplicaId]:
@@ -338,7 +343,7 @@ class Survivor:
         return owners, epochs
 
     def _keep(
-        self, group: GroupId, replica: ReplicaId, revision: int, records: list[bytes],
+        self, group: GroupId, replica: ReplicaId, *, revision: int, records: list[bytes],
         known: Mapping[GroupId, int], skipped: int,
     ) -> dict[int, int]:
         """Applies the whole log of a group and ``records``, and makes the node's replica its only member.

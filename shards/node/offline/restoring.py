@@ -45,7 +45,7 @@ _SESSIONS_A_STEP: Final = 1000
 
 
 class Wishes(NamedTuple):
-    """What the new cluster should be like."""
+    """The options of the new cluster."""
 
     groups: int | None = None
     """Number of groups. None: as in the backup."""
@@ -87,15 +87,15 @@ class Restoring:
         self._revisions: Final[dict[GroupId, int]] = {}
         """The revision of each group in the backup."""
         self._system = SystemMachine()
-        """That of the last applier of group 0."""
+        """The state machine of the last applier of group 0."""
 
     def begin(self, group: GroupId) -> None:
         """Begins with a group's rows. If it had some already, they were read too early and are deleted."""
-        former = self._epochs.get(group)
-        self._epochs[group] = 1 if former is None else former + 1
-        if former is not None:
+        previous = self._epochs.get(group)
+        self._epochs[group] = 1 if previous is None else previous + 1
+        if previous is not None:
             batch = self._batch()
-            batch.drop_state(group, former)
+            batch.drop_state(group, previous)
             self._write(batch)
 
     def add(self, group: GroupId, rows: Rows) -> None:
@@ -126,7 +126,7 @@ class Restoring:
         replica = next(
             one.identity.replica for one in self._store.replicas() if one.identity.group == SYSTEM_GROUP
         )
-        return Restored(survivor.node, replica, cluster_id, incarnation, sessions, tokens)
+        return Restored(survivor.node, replica, cluster_id, incarnation, sessions=sessions, tokens=tokens)
 
     # --- Groups -------------------------------------------------------------------------------------
 

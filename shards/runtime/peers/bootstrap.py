@@ -1,4 +1,4 @@
-"""The rules by which the listed nodes found a cluster, once and only once.
+"""The bootstrap: how the initial members form a cluster, once and only once.
 
 Every node of ``--cluster`` begins with a new store, which has a random id. A node that knows the store ids of
 all listed nodes records them durably as the *founding set*, and announces it. The cluster forms when all
@@ -9,8 +9,9 @@ So a store can be part of one cluster at most: it announces one set only, and a 
 A store that is not in the set never takes part. This excludes a node whose directory was emptied: if its new
 store voted under the old name, it could undo votes and writes that the old store had acknowledged. Nodes that
 were started with different ``--cluster``, ``--groups``, ``--replicas``, ``--leaders`` or ``--ordering`` do
-not found a cluster either.
+not form a cluster either.
 
+The protocol and the directory's files call the bootstrap *founding*, and so do the classes here.
 The rules are a state machine without input or output; :class:`FoundingRecord` keeps what must be durable.
 """
 
@@ -37,15 +38,15 @@ NODES_MAX: Final = 64
 """Nodes that a statement may list."""
 
 FoundingSet = tuple[tuple[str, bytes], ...]
-"""Name and store id of every founding node, ordered by name."""
+"""Name and store id of every initial member, ordered by name."""
 
 
 class ListMismatch(Exception):
-    """The store was founded with other nodes than ``--cluster`` lists now."""
+    """The store was bootstrapped with other nodes than ``--cluster`` lists now."""
 
 
 class FoundingRecord(Protocol):
-    """What a node's directory remembers about the founding."""
+    """The record of the bootstrap in a node's directory."""
 
     @property
     def store_id(self) -> bytes:
@@ -60,12 +61,11 @@ class FoundingRecord(Protocol):
 
 
 class NodeRecord(FoundingRecord, Protocol):
-    """What it remembers about the node's place in its cluster."""
+    """The directory's record of the node's place in its cluster."""
 
     @property
     def admission(self) -> bytes | None:
-        """What the node learned when it joined its cluster, see ``membership.py``. None for a founding node.
-        """
+        """The encoded ``Admission`` of a node that joined its cluster. None for an initial member."""
 
     def record_admission(self, admission: bytes) -> None:
         """Records, durably, that the node joined a cluster. Blocks for a sync. Raises ``OSError``."""
@@ -89,7 +89,7 @@ class Started(NamedTuple):
     client_address: str
     peer_address: str
     cluster: tuple[tuple[str, str], ...]
-    """Name and peer address of every founding node, ordered by name."""
+    """Name and peer address of every initial member, ordered by name."""
     groups: int
     replicas: int
     together: bool
@@ -100,8 +100,8 @@ class Started(NamedTuple):
 
 
 class Statement(NamedTuple):
-    """What a node tells each peer when they connect, and again after every change. The field order is that of
-    the protocol."""
+    """A node's options and bootstrap state. It sends them to each peer when they connect, and again after
+    every change. The field order is that of the protocol."""
 
     name: str
     store_id: bytes
@@ -283,11 +283,11 @@ def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
 
 
 class Founder:
-    """One node's part in the founding of its cluster."""
+    """An initial member's part in the bootstrap."""
 
     def __init__(self, started: Started, record: FoundingRecord, *, formed: bool) -> None:
         """``formed``: whether the store has a replica of group 0. Raises :class:`ListMismatch` if the store
-        was founded with other nodes than ``started`` lists, and :class:`StoreDamaged` if its founding set is
+        was set up with other nodes than ``started`` lists, and :class:`StoreDamaged` if its founding set is
         missing."""
         self._started: Final = started
         self._record: Final = record
@@ -304,7 +304,7 @@ class Founder:
         self.changes = 0
         """Counts changes of the statement, after which peers need the new one."""
         self.cluster_id: Final = b""
-        """Founders learn it from group 0."""
+        """Always empty: initial members learn it from group 0."""
         if formed and record.founding is None:
             raise StoreDamaged(f"{started.data} has a replica of group 0, but no record of the founding")
         if record.founding is not None and tuple(sorted(record.founding)) != self._names:
@@ -325,8 +325,9 @@ class Founder:
         started = self._started
         return Statement(
             started.name, self._record.store_id, started.client_address, started.peer_address,
-            started.cluster, started.groups, started.replicas, self.founding_set, self.formed,
-            tuple(sorted(self._clients.items())), age_ms, started.together, started.ordering,
+            cluster=started.cluster, groups=started.groups, replicas=started.replicas,
+            founding_set=self.founding_set, formed=self.formed, clients=tuple(sorted(self._clients.items())),
+            age_ms=age_ms, together=started.together, ordering=started.ordering,
         )
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
@@ -371,10 +372,12 @@ class Founder:
         highest = [self.levels[name].highest for name in self._names if name in self.levels]
         level = min(highest) if len(highest) == len(nodes) else LEVEL_UNKNOWN
         started = self._started
-        return Founding(nodes, started.groups, started.replicas, started.together, level, started.ordering)
+        return Founding(
+            nodes, started.groups, started.replicas, started.together, level=level, ordering=started.ordering
+        )
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
-        """The id of a founding node, by its name and store; 0 for any other node."""
+        """The id of an initial member, by its name and store; 0 for any other node."""
         founders = self.founding_set
         found = (name, store_id)
         return NodeId(founders.index(found) + 1 if found in founders else 0)
@@ -398,7 +401,7 @@ class Founder:
 
 
 class Joined:
-    """The part of :class:`Founder` for a node that joined the cluster after the founding."""
+    """The part of :class:`Founder` for a node that joined the cluster after the bootstrap."""
 
     def __init__(
         self, name: str, store_id: bytes, client_address: str, peer_address: str, cluster_id: bytes
@@ -408,7 +411,8 @@ class Joined:
         self.levels: Final[dict[str, Levels]] = {}
         self.cluster_id: Final = cluster_id
         self._statement: Final = Statement(
-            name, store_id, client_address, peer_address, (), 1, 1, (), True, (), 0
+            name, store_id, client_address, peer_address, cluster=(), groups=1, replicas=1, founding_set=(),
+            formed=True, clients=(), age_ms=0,
         )
 
     def statement(self, age_ms: int) -> Statement:
@@ -416,7 +420,7 @@ class Joined:
         return self._statement._replace(age_ms=age_ms)
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Refuses a node that does not know the cluster: only founders can tell whether it belongs to it."""
+        """Refuses a node that does not know the cluster: only initial members can tell if it belongs."""
         mine = self._statement.name
         return Compatibility(
             False, False, f"{mine} joined the cluster later and cannot help {theirs.name} to find it"
@@ -427,7 +431,7 @@ class Joined:
         return self.compare(theirs, age_ms)
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
-        """Returns 0, since a node that joined later meets founders only after they know their ids."""
+        """Returns 0, since a node that joined later meets initial members only after they know their ids."""
         return NodeId(0)
 
     def disconnected(self, name: str) -> None:

@@ -23,7 +23,7 @@ HANDSHAKE_S: Final = 5.0
 """The longest time for a handshake."""
 REFUSAL_CHARS_MAX: Final = 800
 FORM_REFUSED: Final = "a greeting of another form"
-"""With this text, the release a58100e refuses a HELLO with levels. The next one must have the former form."""
+"""With this text, the release a58100e refuses a HELLO with levels. The next one must have the older form."""
 _REQUIRED: Final = 7
 """Fields of HELLO and WELCOME that every release sends."""
 
@@ -40,7 +40,8 @@ class Purpose:
 
 
 class Feature:
-    """What a node can receive, as bits. A node ignores bits that it does not know. Never renumber."""
+    """Optional frames that a node can receive, as bits. A node ignores bits that it does not know. Never
+    renumber."""
 
     PACING: Final = 1
     """The frames PIECE and MARK."""
@@ -68,7 +69,7 @@ class Hello(NamedTuple):
 
 
 class RefusalCode:
-    """What a refused node has to do."""
+    """Tells a refused node what to do."""
 
     STOP: Final = "go"
     """It stops, with the text as its message, unless it belongs to a cluster that has formed."""
@@ -98,8 +99,8 @@ class PeerRefused(Exception):
 
 def encode_hello(kind: int, hello: Hello) -> bytes:
     """A HELLO or WELCOME frame. Without levels and node id it has the form that all releases accept."""
-    is_former = hello.levels == FORMER_LEVELS and not hello.node
-    more = [] if is_former else [list(hello.levels), hello.node, hello.features]
+    is_older = hello.levels == FORMER_LEVELS and not hello.node
+    more = [] if is_older else [list(hello.levels), hello.node, hello.features]
     return frame(kind, pack([*hello[:_REQUIRED], *more]))
 
 
@@ -114,7 +115,7 @@ def decode_hello(payload: bytes) -> Hello:
             f"that node uses version {items[0]} of the peer protocol, this node version {PEER_VERSION}: "
             f"upgrade {older}"
         )
-    # A later release may add fields, and a former one sends only the required ones.
+    # A later release may add fields, and an older one sends only the required ones.
     if [type(item) for item in items[:_REQUIRED]] != [int, int, str, str, bytes, bytes, bytes]:
         raise ProtocolError("malformed HELLO or WELCOME")
     levels, node = items[_REQUIRED : _REQUIRED + 2] if len(items) > _REQUIRED + 1 else (FORMER_LEVELS, 0)

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 import trio
 
+from quorate.primitives.backoff import Pauses
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import NodeId
@@ -48,6 +49,7 @@ from quorate.shards.runtime.peers.membership import (
     objection_to_joining,
     objection_to_taking_name,
 )
+from quorate.shards.runtime.process.cluster_access import ask_system_group
 from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, address_text
 
 CONNECT_S: Final = 2.0
@@ -55,7 +57,7 @@ PAUSE_S_MAX: Final = 1.0
 ADMIT_S: Final = 4.0
 """The longest time in which a member tries to have a node admitted. The node then asks again."""
 _RETRY_S: Final = 0.1
-_FORMER_RELEASE: Final = "unknown purpose"
+_OLDER_RELEASE: Final = "unknown purpose"
 """In the refusal of a release that cannot admit nodes."""
 
 
@@ -66,7 +68,7 @@ async def ask_to_join(
     """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
     None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if
     it has removed it."""
-    pause_s = _RETRY_S
+    pauses = Pauses(_RETRY_S, PAUSE_S_MAX)
     logged: set[str] = set()
     while True:
         for address in members:
@@ -83,8 +85,7 @@ async def ask_to_join(
                 log.warning("cannot join yet", reason=text)
         if not insist:
             return None
-        await trio.sleep(pause_s * random.uniform(0.5, 1.0))
-        pause_s = min(2 * pause_s, PAUSE_S_MAX)
+        await trio.sleep(pauses.next_s() * random.uniform(0.5, 1.0))
 
 
 async def _ask(
@@ -133,14 +134,14 @@ async def _converse(link: SocketLink, hello: Hello, request: JoinRequest) -> Adm
     except ProtocolError as error:
         text = f"this is no port for nodes: give the address of --peer, not that of --listen ({error})"
         return Refusal(RefusalCode.DISCONNECT, text)
-    if _FORMER_RELEASE in refusal.text:
+    if _OLDER_RELEASE in refusal.text:
         text = "the cluster runs a release that cannot admit nodes: upgrade it first"
         return Refusal(RefusalCode.STOP, text)
     return refusal
 
 
 class SystemGroup(Protocol):
-    """What :class:`Admitting` needs of the engine."""
+    """The part of the engine that :class:`Admitting` uses."""
 
     @property
     def cluster(self) -> ClusterState | None:
@@ -169,7 +170,7 @@ class Admitting:
             raise PeerRefused(refusal)
         record = admit_record(
             hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
-            request.labels,
+            labels=request.labels,
         )
         with trio.move_on_after(ADMIT_S):
             while True:
@@ -177,7 +178,7 @@ class Admitting:
                 refusal = None if state is None else objection_to_taking_name(state, hello, self._connected())
                 if refusal is not None:
                     raise PeerRefused(refusal)
-                code, result = await self._propose(record)
+                code, result = await ask_system_group(self._engine.propose, self._wake, record)
                 state = self._engine.cluster
                 if code == Code.OK and state is not None:
                     node, replica = unpack(result)
@@ -186,16 +187,3 @@ class Admitting:
                     raise PeerRefused(Refusal(RefusalCode.STOP, result.decode()))
                 await trio.sleep(_RETRY_S)
         raise PeerRefused(Refusal(RefusalCode.DISCONNECT, "no leader of group 0 can be reached"))
-
-    async def _propose(self, record: bytes) -> tuple[int, bytes]:
-        done = trio.Event()
-        answers: list[tuple[int, bytes]] = []
-
-        def answered(code: int, result: bytes) -> None:
-            answers.append((code, result))
-            done.set()
-
-        self._engine.propose(record, answered)
-        self._wake()
-        await done.wait()
-        return answers[0]

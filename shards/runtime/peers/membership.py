@@ -29,7 +29,7 @@ _NEEDS_LEVEL: Final = Refusal(
 
 
 class JoinRequest(NamedTuple):
-    """What a new node tells the cluster about itself, besides its HELLO."""
+    """A new node's description of itself, besides its HELLO."""
 
     client_address: str
     peer_address: str
@@ -43,7 +43,7 @@ class JoinRequest(NamedTuple):
 
 
 class Admission(NamedTuple):
-    """What a node learns when the cluster admits it. Its directory keeps it."""
+    """The cluster's answer when it admits a node. The node's directory keeps it."""
 
     cluster_id: bytes
     node: NodeId
@@ -116,13 +116,13 @@ def objection_to_taking_name(state: ClusterState, theirs: Hello, up: Set[NodeId]
 
 def objection_to_asking(mine: Hello, theirs: Hello) -> Refusal | None:
     """Why a new node must not ask this member to admit it, or None. An older release would take a further
-    process for a computer of its own."""
+    process for a host of its own."""
     is_further = computer_of(mine.name) != mine.name and not mine.node
     return _NEEDS_LEVEL if is_further and theirs.levels.highest < LEVEL_OF_COMPUTERS else None
 
 
 def _objection_to_process(state: ClusterState, theirs: Hello) -> Refusal | None:
-    """Why a new node after the first one of a computer has to wait, or None."""
+    """Why a new node after the first one of a host has to wait, or None."""
     first = computer_of(theirs.name)
     if first == theirs.name or theirs.node:
         return None
@@ -135,7 +135,7 @@ def _objection_to_process(state: ClusterState, theirs: Hello) -> Refusal | None:
 
 
 def admission(state: ClusterState, node: NodeId, replica: ReplicaId) -> Admission:
-    """What an admitted node needs to know."""
+    """The answer for a node that was admitted."""
     system = tuple((placed.replica, placed.node) for placed in state.placements[SYSTEM_GROUP])
     nodes = tuple(state.shard_map.nodes.values())
     return Admission(state.shard_map.cluster_id, node, replica, system, nodes)

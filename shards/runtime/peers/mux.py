@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import trio
 
+from quorate.primitives.backoff import Pauses
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.addresses import counted_host
@@ -99,7 +100,7 @@ class MuxTiming:
 
 
 class Owner(Protocol):
-    """What the multiplexer needs of the node; see :class:`quorate.shards.runtime.peers.peers.Peers`.
+    """The node, as the multiplexer sees it; see :class:`quorate.shards.runtime.peers.peers.Peers`.
 
     :class:`PeerRefused` ends the connection. :class:`StartError` and :class:`NodeFailed` end the node.
     """
@@ -229,7 +230,7 @@ class Mux:
         self._begin_dialling()
 
     def _prefer(self, name: str, address: Address) -> None:
-        """Tries this address first. A former one may still be right, and is tried in turn with it."""
+        """Tries this address first. The previous one may still be right, and is tried in turn with it."""
         others = [known for known in self._cluster.get(name, ()) if known != address]
         self._cluster[name] = (address, *others[: ADDRESSES_MAX - 1])
 
@@ -311,12 +312,12 @@ class Mux:
 
     @trio.lowlevel.enable_ki_protection
     async def _keep_dialling(self, name: str) -> None:
-        timing = self._timing
-        pause_s = timing.pause_s_min
+        pauses = Pauses(self._timing.pause_s_min, self._timing.pause_s_max)
+        pauses.next_s()  # The shortest pause is for a connection that was up.
         while name in self._cluster:
-            was_up = await self._dial(name, Purpose.CARRY)
-            pause_s = timing.pause_s_min if was_up else min(2 * pause_s, timing.pause_s_max)
-            await trio.sleep(pause_s * self._random.uniform(0.5, 1.0))
+            if await self._dial(name, Purpose.CARRY):
+                pauses.reset()
+            await trio.sleep(pauses.next_s() * self._random.uniform(0.5, 1.0))
         self._dialling.discard(name)
 
     @trio.lowlevel.enable_ki_protection
@@ -330,10 +331,11 @@ class Mux:
             for name in list(self._cluster):
                 if name < self._name and name not in self._connected and not self._owner.formed:
                     await self._dial(name, Purpose.PROBE)
-        pause_s = self._timing.pause_s_max if self._announces_address else self._timing.missing_s
+        # A peer that dials an outdated address never gets through, so a new address must not wait for long.
+        first_s = self._timing.pause_s_max if self._announces_address else self._timing.missing_s
+        pauses = Pauses(first_s, self._timing.missing_s_max)
         while True:
-            await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, self._timing.missing_s_max)
+            await trio.sleep(pauses.next_s())
             for name in list(self._cluster):
                 if name < self._name and name not in self._connected:
                     await self._dial(name, Purpose.PROBE)
@@ -465,7 +467,7 @@ class Mux:
         else:
             theirs = decode_hello(await self._expect(frames, PeerFrameKind.HELLO, is_known=False))
             mine = self._owner.hello(theirs.purpose, theirs.name)
-            if theirs.levels == FORMER_LEVELS:
+            if theirs.levels == FORMER_LEVELS:  # An old release accepts only the short form.
                 mine = mine._replace(levels=FORMER_LEVELS, node=0)
             refusal = objection(mine, theirs, dialled=False)
             if refusal is None:
@@ -535,7 +537,7 @@ class Mux:
             raise ProtocolError(f"a frame of unknown kind {kind}")
 
     def _disconnected(self, peer: PeerLink) -> None:
-        if self._connected.get(peer.name) is peer:
+        if self._connected.get(peer.name) is peer:  # A newer connection may have replaced it already.
             del self._connected[peer.name]
             self._owner.peer_down(peer.name)
             log.info("peer down", peer=peer.name, reason=peer.ended or "closed here")

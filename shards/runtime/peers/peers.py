@@ -1,4 +1,4 @@
-"""Decides which peers the node works with, founds the cluster with them, and reports them to the engine.
+"""Decides which peers the node works with, forms the cluster with them, and reports them to the engine.
 
 For the engine, a peer is up when its connection is up and both nodes know that the cluster has formed. While
 a cluster forms, nodes accept one another by the rules of ``bootstrap.py``, and then by ``membership.py``.
@@ -33,7 +33,7 @@ from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemov
 
 
 class EnginePort(Protocol):
-    """What :class:`Peers` needs of the engine."""
+    """The part of the engine that :class:`Peers` uses."""
 
     @property
     def formed(self) -> bool:
@@ -67,7 +67,7 @@ class EnginePort(Protocol):
 
 
 class Connections(Protocol):
-    """What :class:`Peers` needs of the multiplexer."""
+    """The part of the multiplexer that :class:`Peers` uses."""
 
     patience: float
     """The cluster's election timeout, as a multiple of the usual one."""
@@ -143,8 +143,9 @@ class Peers:
         """This node's HELLO or WELCOME."""
         cluster_id = self._cluster_id
         return Hello(
-            PEER_VERSION, purpose, self._name, expected, self._store_id, self._boot_id, cluster_id,
-            OWN_LEVELS, self._node if cluster_id else 0, Feature.PACING,
+            PEER_VERSION, purpose, self._name, expected, store_id=self._store_id, boot_id=self._boot_id,
+            cluster_id=cluster_id, levels=OWN_LEVELS, node=self._node if cluster_id else 0,
+            features=Feature.PACING,
         )
 
     @property
@@ -171,7 +172,7 @@ class Peers:
             self._enforce(self._founder.compare(theirs, self._age_ms))
 
     def _objection(self, state: ClusterState, hello: Hello) -> Refusal | None:
-        """Why this node refuses a peer of its cluster, or None. A founding node does not know its id until
+        """Why this node refuses a peer of its cluster, or None. An initial member does not know its id until
         the cluster has formed, and the connections of that time may last for years."""
         node = hello.node or self._founder.node_of(hello.name, hello.store_id)
         return objection_to_member(state, hello._replace(node=node))

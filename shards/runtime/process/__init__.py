@@ -1,4 +1,4 @@
-"""What the parts of a node's process share.
+"""Facilities that the parts of a node's process share.
 
 - ``config.py``, ``faults.py``: the configuration, and unexpected errors
 - ``listeners.py``: the node's endpoints, and the interface of their servers
@@ -6,5 +6,5 @@
 - ``cluster_access.py``: the cluster's state, for tasks beside the node
 - ``audit_file.py``: the file of the audit log
 - ``tuning.py``: garbage collection, and the limit on open files
-- ``usage.py``, ``interpreter.py``: what the process uses of its computer, and how its Python was built
+- ``usage.py``, ``interpreter.py``: the process's memory and CPU time, and how its Python was built
 """

@@ -75,7 +75,7 @@ class AuditFile:
     def tick(self) -> None:
         """Call this about once a second. Writes how often refusals were repeated."""
         now = self._now()
-        # The second condition holds if the computer's clock was set back.
+        # The second condition holds if the host's clock was set back.
         if now < self._window_ends <= now + WINDOW_S:
             return
         self._window_ends = now + WINDOW_S
@@ -84,10 +84,11 @@ class AuditFile:
             if repeated:
                 caller, operation, target, reason = refusal
                 self._refusals[refusal] = 0  # It goes on, so its next line can wait, too.
-                self._write(caller, operation, target, Outcome.REFUSED, reason, repeated)
+                self._write(caller, operation, target, Outcome.REFUSED, reason, repeated=repeated)
         if self._refusals_left_out:
             left_out, self._refusals_left_out = self._refusals_left_out, 0
-            self._write(Caller(""), "refusals left out", "", Outcome.REFUSED, "too many at once", left_out)
+            reason = "too many at once"
+            self._write(Caller(""), "refusals left out", "", Outcome.REFUSED, reason, repeated=left_out)
 
     def close(self) -> None:
         """Writes the refusals that are still counted, and closes the file."""
@@ -105,7 +106,7 @@ class AuditFile:
             if not stat.S_ISREG(found.st_mode):
                 raise OSError(errno.EINVAL, "it is not a regular file")
             if found.st_size:
-                # A computer that lost power may have cut the last line.
+                # A host that lost power may have cut the last line.
                 with self._path.open("rb") as file:
                     file.seek(-1, os.SEEK_END)
                     if file.read(1) != b"\n":
@@ -125,11 +126,11 @@ class AuditFile:
                 return
         except FileNotFoundError:
             pass
-        former = self._descriptor
+        previous = self._descriptor
         try:
             self._descriptor = self._open()
         except OSError as error:
-            if not os.fstat(former).st_nlink:
+            if not os.fstat(previous).st_nlink:
                 raise
             if not self._is_left_behind:
                 self._is_left_behind = True
@@ -139,10 +140,10 @@ class AuditFile:
                 )
             return
         self._is_left_behind = False
-        os.close(former)
+        os.close(previous)
 
     def _write(
-        self, caller: Caller, operation: str, target: str, outcome: str, reason: str, repeated: int = 0
+        self, caller: Caller, operation: str, target: str, outcome: str, reason: str, *, repeated: int = 0
     ) -> None:
         line: dict[str, str | int] = {
             "time": datetime.fromtimestamp(self._now(), UTC).isoformat(timespec="milliseconds"),

@@ -74,8 +74,8 @@ def _fault(own: Credentials) -> str | None:
 
 
 def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
-    """What others at ``hosts`` would object to, who dial this node: that its certificate names another host.
-    None if it names all. Raises :class:`CertificateError`."""
+    """The warning for a certificate that lacks one of ``hosts``, at which others dial this node. None if it
+    names all. Raises :class:`CertificateError`."""
     path = _path(files)
     names = _read(path, Certificate.hosts)
     missing = [host for host in dict.fromkeys(hosts) if not is_named(host, names)]
@@ -110,7 +110,7 @@ def _path(files: Tls) -> str:
 
 
 def _read(path: str, read: Callable[[Certificate], T], *, waits: bool = False) -> T:
-    """What ``read`` finds in the first certificate of a file. ``waits``: whether it may be a pipe."""
+    """Applies ``read`` to the first certificate of a file. ``waits``: whether it may be a pipe."""
     try:
         return read(Certificate(next(iter(read_certificates(path, waits=waits)), b"")))
     except CertificateError:

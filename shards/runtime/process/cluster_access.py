@@ -13,16 +13,18 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.state import NodeState, ReplicaRole
 
+Propose = Callable[[bytes, Callable[[int, bytes], object]], object]
+"""See :meth:`Engine.propose`."""
+
 
 class ClusterAccess:
     """Reads what a node knows of its cluster, and asks group 0 to log records."""
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        connected_peers: Mapping[NodeId, bytes],
-        propose: Callable[[bytes, Callable[[int, bytes], object]], object], wake: Callable[[], None],
+        connected_peers: Mapping[NodeId, bytes], propose: Propose, wake: Callable[[], None],
     ) -> None:
-        """``propose`` puts a record for group 0 into the engine's inbox, and ``wake`` wakes its driver."""
+        """``wake`` wakes the engine's driver."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -74,14 +76,20 @@ class ClusterAccess:
 
     async def log(self, record: bytes) -> int:
         """Asks group 0 to log a record. Returns the code of the answer."""
-        done = trio.Event()
-        codes: list[int] = []
+        code, _ = await ask_system_group(self._propose, self._wake, record)
+        return code
 
-        def answered(code: int, result: bytes) -> None:
-            codes.append(code)
-            done.set()
 
-        self._propose(record, answered)
-        self._wake()
-        await done.wait()
-        return codes[0]
+async def ask_system_group(propose: Propose, wake: Callable[[], None], record: bytes) -> tuple[int, bytes]:
+    """Proposes a record to group 0, and returns the code and the result of its answer."""
+    done = trio.Event()
+    answers: list[tuple[int, bytes]] = []
+
+    def answered(code: int, result: bytes) -> None:
+        answers.append((code, result))
+        done.set()
+
+    propose(record, answered)
+    wake()
+    await done.wait()
+    return answers[0]

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import time
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from types import TracebackType
 from typing import Final, Self
 
 import trio
 
+from quorate.primitives.backoff import Pauses
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import NodeFailed, StartError
@@ -87,7 +88,7 @@ def _are_all(error: BaseException, kind: type[Exception]) -> bool:
 
 async def keep_running(what: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:
     """Runs a job that should not end, and begins it again after a failure, with growing pauses."""
-    pause_s = PAUSE_S_MIN
+    pauses = Pauses(PAUSE_S_MIN, PAUSE_S_MAX)
     while True:
         began = trio.current_time()
         with Contained(what) as run:
@@ -95,9 +96,17 @@ async def keep_running(what: str, job: Callable[..., Awaitable[object]], *argume
         if not run.has_failed:
             return
         if trio.current_time() - began >= PAUSE_S_MAX:
-            pause_s = PAUSE_S_MIN
-        await trio.sleep(pause_s)
-        pause_s = min(2 * pause_s, PAUSE_S_MAX)
+            pauses.reset()
+        await trio.sleep(pauses.next_s())
+
+
+async def run_contained(
+    what: str, end: Callable[[], object] | None, work: Callable[..., Awaitable[None]],
+    arguments: Sequence[object],
+) -> None:
+    """The body of a task whose failure only calls ``end``."""
+    with Contained(what, end):
+        await work(*arguments)
 
 
 class Faults:
@@ -131,4 +140,3 @@ class Faults:
 
 
 faults: Final = Faults()
-"""Those of this process."""

@@ -1,6 +1,6 @@
 """Whether the Python that runs this was built with optimizations: by a profile of its own tests (PGO).
 
-One without them, as pyenv builds by default, needs a tenth to a fifth more processor time for the same wheel.
+One without them, as pyenv builds by default, needs a tenth to a fifth more CPU time for the same wheel.
 
 The Makefile runs this file with each Python that it finds, so it imports nothing of Quorate.
 """
@@ -18,7 +18,7 @@ OPTIMIZED: Final = "optimized"
 NOT_OPTIMIZED: Final = "not optimized"
 UNKNOWN: Final = "unknown"
 REMEDY: Final = (
-    "it needs 10 to 20 % more processor time than one built with --enable-optimizations: use the Python of "
+    "it needs 10 to 20 % more CPU time than one built with --enable-optimizations: use the Python of "
     "your distribution or of conda-forge"
 )
 _PROFILE_OPTIONS: Final = ("-fprofile-use", "-fprofile-instr-use")

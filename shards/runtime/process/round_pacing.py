@@ -1,4 +1,4 @@
-"""Lets the calls of many clients gather, while the node has to wait for a processor.
+"""Lets the calls of many clients gather, while the node has to wait for a CPU.
 
 A round costs about as much as three writes before it has handled any: the thread wakes with cold caches, and
 sends a packet to each peer, which wakes there too. One client fills a round by itself, since its calls share
@@ -6,7 +6,7 @@ packets. Hundreds of clients send one call each, and a node that reacts at once 
 rounds of two or three calls.
 
 A pause after each round makes rounds fewer and larger. But a write passes through four rounds, so pauses only
-add latency on a machine with an idle processor. They pay when processors are scarce: calls wait there anyway,
+add latency on a host with an idle CPU. They pay when CPUs are scarce: calls wait there anyway,
 and what the node saves shortens that wait.
 """
 
@@ -23,13 +23,13 @@ INTERVAL_FOR_SENDER_S: Final = 0.000_03
 """Each client waits for its answer before it calls again, so a long interval would limit a few of them."""
 INTERVAL_MAX_S: Final = 0.004
 QUEUED_SHARE_MIN: Final = 0.1
-"""Processors are scarce if the thread waits for one during this share of the time."""
+"""CPUs are scarce if the thread waits for one during this share of the time."""
 SCARCE_S: Final = 0.5
 """They count as scarce for this long after that. The pauses often end the shortage, but not its cause."""
 
 
 def queued_s() -> float:
-    """How long this thread has waited for a processor in all. Only Linux tells; elsewhere it is 0."""
+    """How long this thread has waited for a CPU in all. Only Linux tells; elsewhere it is 0."""
     try:
         with open("/proc/thread-self/schedstat", "rb", buffering=0) as file:
             return int(file.read().split()[1]) / 1e9
@@ -58,11 +58,11 @@ class Gathering:
         """The least time from the start of one round to that of the next. Mostly 0."""
         if now - self._reviewed_at >= REVIEW_S:
             self._reviewed_at, senders = now, self._count_senders()
-            gathers = senders >= SENDERS_MIN and self._are_processors_scarce(now)
+            gathers = senders >= SENDERS_MIN and self._are_cpus_scarce(now)
             self._interval_s = min(senders * INTERVAL_FOR_SENDER_S, INTERVAL_MAX_S) if gathers else 0.0
         return self._interval_s
 
-    def _are_processors_scarce(self, now: float) -> bool:
+    def _are_cpus_scarce(self, now: float) -> bool:
         queued = self._queued()
         if queued - self._queued_s >= (now - self._read_at) * QUEUED_SHARE_MIN:
             self._scarce_until = now + SCARCE_S

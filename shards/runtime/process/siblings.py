@@ -1,4 +1,5 @@
-"""The further processes of a computer, as its first one sees them: by their directories."""
+"""The additional processes of a host (``serve --processes``). The first one knows them by their
+directories."""
 
 from __future__ import annotations
 
@@ -12,8 +13,7 @@ from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small
 
 
 def is_member(directory: Path) -> bool:
-    """Whether the computer's cluster has admitted the further node with this directory, and not removed
-    it."""
+    """Whether the host's cluster has admitted the node with this directory, and not removed it."""
     return _is_admitted(directory) and not foreign_store(directory)
 
 
@@ -22,8 +22,8 @@ def _is_admitted(directory: Path) -> bool:
 
 
 def foreign_store(directory: Path) -> str:
-    """What to do about a further node's directory that belongs to another cluster than the first node's;
-    empty if it does not. Its disk may have been missing during a recovery."""
+    """The remedy for a directory that belongs to another cluster than the first node's; empty if it does
+    not. Its disk may have been missing during a recovery."""
     own = _cluster_of(directory.parent)
     its = _cluster_of(directory) if own and _is_admitted(directory) else b""
     if not its or its == own:
@@ -36,7 +36,7 @@ def foreign_store(directory: Path) -> str:
 
 
 def foreign_stores(data: Path, names: Iterable[str]) -> str:
-    """The same for all of these further nodes. ``data``: the directory of the first node."""
+    """The same for all of these nodes. ``data``: the directory of the first node."""
     return "; ".join(filter(None, [foreign_store(data / suffix_of(name)) for name in sorted(names)]))
 
 
@@ -61,9 +61,9 @@ def record_recovered_cluster(data: Path, cluster_id: bytes) -> None:
 
 
 def missing_directory(first: str, data: Path, started: Container[str], away: Iterable[str]) -> str:
-    """What a computer lacks to run all its voters, with the remedy; empty if nothing. ``first`` and ``data``
-    are those of its first node. ``started``: the further nodes that it runs. ``away``: the voters that are
-    not connected."""
+    """Names the directory that a host lacks to run all its voters, with the remedy; empty if nothing.
+    ``first`` and ``data`` are those of its first node. ``started``: the additional nodes that it runs.
+    ``away``: the voters that are not connected."""
     for name in sorted(away):
         if computer_of(name) == first and not (name in started and is_member(data / suffix_of(name))):
             return (

@@ -1,4 +1,4 @@
-"""Memory and processor time of this process, for the status."""
+"""Memory and CPU time of this process, for the status."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 WINDOW_S: Final = 1.0
-"""The shortest time over which the processor's use is averaged."""
+"""The shortest time over which CPU usage is averaged."""
 _STATM: Final = Path("/proc/self/statm")
 _PAGE_BYTES: Final = resource.getpagesize()
 

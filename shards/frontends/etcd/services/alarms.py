@@ -30,7 +30,7 @@ class Alarm(NamedTuple):
 
     @property
     def name(self) -> str:
-        """That of its kind."""
+        """The name of its kind."""
         return ENUMERATIONS["AlarmType"][self.kind]
 
     def __str__(self) -> str:
@@ -45,7 +45,7 @@ class Alarms:
         self._view: Final = view
 
     def known(self) -> list[Alarm]:
-        """Those that this node knows."""
+        """The alarms that this node knows."""
         return self._with_disk(_alarms(self._view.known().alarms))
 
     def _with_disk(self, alarms: list[Alarm]) -> list[Alarm]:

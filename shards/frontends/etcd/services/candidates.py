@@ -29,7 +29,7 @@ def below(name: bytes) -> tuple[bytes, bytes]:
 
 
 def created_at(entry: EtcdEntry) -> int:
-    """What orders the candidates."""
+    """The sort key of candidates."""
     return entry.create_revision
 
 
@@ -89,7 +89,7 @@ class _Line(_Candidates):
         return True
 
     def lost(self, oldest: int) -> None:
-        """Has the first caller read the candidates again."""
+        """Forgets the candidates, so that the first caller reads them again."""
         self._revision = 0
         self._wake()
 

@@ -35,7 +35,7 @@ def service_name(namespace: str) -> str:
 
 
 class Cluster:
-    """What the node knows of the cluster, for clients of one key space."""
+    """Describes the cluster to the clients of one key space."""
 
     def __init__(self, node: MeasuredNode, namespace: str, view: LocalView, alarms: Alarms) -> None:
         self._node: Final = node
@@ -114,6 +114,6 @@ class Cluster:
         return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest or -1}
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
-        """``Hash``"""
+        """``Hash``: the hash of the keys at the present revision."""
         answer = await self.hash_of_keys(space, decode("HashKVRequest", b""))
         return {"header": answer["header"], "hash": answer["hash"]}

@@ -1,7 +1,7 @@
 """Compacts a key space by itself, by the age of its revisions or by their number.
 
 Every node works out what is due. The leader of the key space's group sends the command that a client would.
-Another node does so only if the leader has not, since that one may have no port for etcd.
+Another node does so only if the leader has not, since that one may not serve the etcd API.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ COUNT_S: Final = 2.0
 """How often revisions are counted."""
 AGE_S_MIN: Final = 0.1
 AGE_S_MAX: Final = 60.0
-"""Ages are looked at ten times within the time to keep, at intervals between these two."""
+"""The node checks ages ten times within the retention time, at intervals between these two."""
 _MARKS: Final = 10
 _LOOKS_OF_OTHERS: Final = 4
 """A node that does not lead compacts what has been due for so many looks."""
@@ -117,7 +117,7 @@ class ByAge:
 
 
 def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) -> Policy | None:
-    """What the settings ask for; None if only clients compact. ``data``: the node's directory."""
+    """The policy that the settings ask for; None if only clients compact. ``data``: the node's directory."""
     if settings.compact_after_s is not None:
         name = sha256(namespace.encode()).hexdigest()[:16]
         return ByAge(settings.compact_after_s, data / f".etcd-ages-{name}", cluster)

@@ -21,7 +21,7 @@ from quorate.shards.frontends.etcd.wire.messages import Fields, Message, encode
 from quorate.shards.frontends.etcd.wire.refusals import refusal
 
 TTL_S_MIN: Final = 2
-"""What etcd grants at least, with its usual settings."""
+"""The shortest lease that etcd grants with its default settings."""
 _ENCODED_MAX: Final = 2000
 """Leases that a listing encodes before other tasks get their turn."""
 

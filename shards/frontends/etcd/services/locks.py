@@ -1,7 +1,7 @@
 """etcd's services Lock and Election: the same keys and steps as in its Go package ``concurrency``, so that
 programs with that package and clients of these services exclude each other.
 
-Everybody who wants the lock puts a key of its own below the name, bound to its lease. Whose key was created
+Each contender puts a key of its own below the name, bound to its lease. Whose key was created
 first has the lock; the others wait until all keys before theirs are gone. """
 
 from __future__ import annotations

@@ -105,7 +105,7 @@ class Probes:
             ("etcd_server_is_leader", int(leader == self._node), "1 if this node leads the key space."),
             ("etcd_server_leader_changes_seen_total", self._leaders.changes, "Leaders seen by the node."),
             (f'etcd_server_version{{server_version="{VERSION}"}}', 1, "The release whose API this is."),
-            ("process_cpu_seconds_total", round(time.process_time(), 2), "Processor time of the process."),
+            ("process_cpu_seconds_total", round(time.process_time(), 2), "CPU time of the process."),
             ("process_resident_memory_bytes", resident_bytes(), "Resident memory of the process."),
         ):
             name = sample.partition("{")[0]

@@ -19,7 +19,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.config import BackupStream
 
 SNAPSHOTS_MAX: Final = 4
-"""Those that one address sends at a time."""
+"""Snapshots that one endpoint sends at a time."""
 BLOB_BYTES: Final = 64 << 10
 _HASH_BYTES: Final = 32
 

@@ -34,13 +34,11 @@ class Unserved(NamedTuple):
     """A method whose callers are told a command to use instead."""
 
     path: bytes
-    """That of gRPC."""
     json_path: str
-    """That of requests with JSON."""
     command: str
     """Without ``quorate``."""
     what: str
-    """What the method does."""
+    """The method's purpose, for the message."""
 
 
 def _read(line: str) -> Unserved:

@@ -61,7 +61,7 @@ _PATHS: Final = """
 
 class _Method(NamedTuple):
     path: bytes
-    """That of gRPC."""
+    """The method's path in gRPC."""
     request: str
     response: str
 
@@ -158,7 +158,7 @@ class JsonCalls:
     async def serve(self, request: PlainRequest, limits: CallLimits) -> None:
         """Answers a request. An error ends only this call."""
         path = request.call.path.decode("latin-1").partition("?")[0]
-        method = _METHODS.get(path.replace("/v3beta/", "/v3/", 1))  # Older clients use the former.
+        method = _METHODS.get(path.replace("/v3beta/", "/v3/", 1))  # Older clients use /v3beta.
         streaming = None if method is None else self._streaming.get(method.path)
         try:
             if method is None:

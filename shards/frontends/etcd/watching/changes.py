@@ -1,4 +1,4 @@
-"""What each revision of a key space changed, and its events as clients of etcd get them.
+"""The changes of each revision of a key space, and their encoding as etcd's events.
 
 Watches of the same keys want the same events, so these are encoded once for all.
 """
@@ -30,13 +30,13 @@ _FRAGMENT: Final = b"\x38\x01"
 
 
 class Change(NamedTuple):
-    """What a revision did to one key."""
+    """A revision's change of one key."""
 
     entry: EtcdEntry
     """The entry. If it was removed, only its key and the revision that removed it."""
     is_removed: bool
     previous: EtcdEntry | None
-    """What it was before, if the history still has that."""
+    """The entry before the change, if the history still has it."""
 
 
 def size_of(change: Change) -> int:
@@ -57,10 +57,10 @@ class Revision:
         """In order. A range was removed at once: reading it gives the entries that it had."""
         self.size = 0
         self._replaced: Final[dict[bytes, EtcdEntry | None]] = {}
-        """What its puts have replaced, if it has several steps."""
+        """The entries that its puts have replaced, if it has several steps."""
 
     def before(self, entry: EtcdEntry) -> EtcdEntry | None:
-        """What an entry was at the revision before. etcd's events show that, even if a step has put it."""
+        """The entry as of the previous revision. etcd's events show that, even if a step has put it."""
         return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
 
     def add(self, event: StreamEvent) -> bool:
@@ -101,7 +101,7 @@ class Load:
 
 
 class Batch:
-    """What one revision did to one key, or to one range of keys."""
+    """One revision's changes of a key, or of a range of keys."""
 
     __slots__ = ("_pieces", "changes", "load", "revision", "size")
 

@@ -71,7 +71,7 @@ class Cursor:
                 earlier.change(part.entry.key, None if part.is_removed else part.entry)
                 await self._sort(part, batches, load)
             else:
-                await self._sort_removed(revision, part, earlier, space, batches, load)
+                await self._sort_removed(revision, part, earlier, space, batches=batches, load=load)
         for span, batch in batches.items():
             steps = 1 + min(batch.size, PIECE_BYTES) // STEP_BYTES
             for follower in list(span.followers):
@@ -126,7 +126,7 @@ class Cursor:
             if entry.mod_revision != number and not earlier.has_left(entry.key):
                 await self._slices.spend()
                 continue
-            gone = EtcdEntry(entry.key, b"", number, 0, 0, 0)
+            gone = EtcdEntry(entry.key, b"", number, create_revision=0, version=0, lease=0)
             await self._sort(Change(gone, True, revision.before(entry)), batches, load)
 
     async def _concerned(self, removed: EtcdRange, number: int) -> list[Follower]:

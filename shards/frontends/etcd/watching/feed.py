@@ -29,7 +29,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.faults import faults
 
 RECENT_BYTES_MAX: Final = 8 << 20
-"""What stays in memory: when a node has restarted, many watches come back at once."""
+"""Recent changes that stay in memory: when a node has restarted, many watches come back at once."""
 REPLAYS_MAX: Final = 3
 """So many replays run from memory, and as many from the history."""
 RETRY_S: Final = 0.2

@@ -91,9 +91,9 @@ class _Stream:
         self.is_closed = False
         self._watches: Final[dict[int, _Watch]] = {}
         self._deferred: dict[_Watch, None] = {}
-        """Those that wait for room in the backlog."""
+        """Watches that wait for room in the backlog."""
         self._notified: Final[dict[_Watch, None]] = {}
-        """Those that have asked for progress notices."""
+        """Watches that have asked for progress notices."""
         self._is_notifying = self._is_answering = self._is_resuming = False
         self._next = 0
         self._seen = 0
@@ -243,7 +243,7 @@ class _Stream:
     # --- Slow clients ---------------------------------------------------------------------------------
 
     def defer(self, watch: _Watch) -> None:
-        """Has a watch go on when the client has read the present backlog."""
+        """Resumes a watch when the client has read the present backlog."""
         self._deferred[watch] = None
         if not self._is_resuming:
             self._is_resuming = True

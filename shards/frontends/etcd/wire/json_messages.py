@@ -24,7 +24,7 @@ _DIGITS_MAX: Final = 32
 _NO_SPACE: Final = re.compile(rb"\S")
 _OUTSIDE: Final = re.compile(rb'["{}\[\],]')
 _INSIDE: Final = re.compile(rb'["\\]')
-"""What matters outside of texts, and within them."""
+"""The characters that matter outside of strings, and within them."""
 
 
 class JsonReader:
@@ -32,7 +32,7 @@ class JsonReader:
 
     def __init__(self) -> None:
         self.unread: Final = bytearray()
-        """What has come, from the beginning of the next object. The owner adds to it."""
+        """Received bytes, from the beginning of the next object. The owner adds to it."""
         self._at = 0
         """How much of it was searched."""
         self._depth = 0

@@ -33,7 +33,7 @@ class _Level:
         self.is_in_list = False
 
     def before(self, field: Field) -> bytes:
-        """What precedes a value of the field."""
+        """The bytes that precede a value of the field."""
         if self.is_in_list and field.number == self.last:
             return b","
         gap = "]," if self.is_in_list else "," if self.last else ""

@@ -42,7 +42,7 @@ _CODES: Final = {
     NO_SPACE: Status.RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS: Status.RESOURCE_EXHAUSTED,
     TIMED_OUT: Status.UNAVAILABLE, CORRUPT_TEXT: Status.DATA_LOSS,
 }
-"""Those that are not INVALID_ARGUMENT."""
+"""The status of each refusal that is not INVALID_ARGUMENT."""
 
 
 def refusal(text: str) -> Failure:
@@ -61,7 +61,7 @@ def is_overload(error: BaseException) -> bool:
 
 
 def failure_of(error: QuorateError | trio.TooSlowError) -> Failure:
-    """What an error of the cluster is to a client of etcd."""
+    """Translates an error of the cluster for a client of etcd."""
     if isinstance(error, CommandRefused):
         return refusal(str(error))
     if isinstance(error, Compacted):

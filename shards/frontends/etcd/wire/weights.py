@@ -1,4 +1,4 @@
-"""What a request may cost, found before it is decoded: the number of its parts, and the size of its answer.
+"""Estimates a request's cost before it is decoded: the number of its parts, and the size of its answer.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _INNER: Final[dict[str, dict[int, str]]] = {
 
 
 def too_many_parts(kind: str) -> Failure:
-    """What etcd says about such a request."""
+    """etcd's refusal of such a request."""
     text = Refusal.TOO_MANY_STEPS if kind == "TxnRequest" else Refusal.TOO_LARGE
     return Failure(Status.INVALID_ARGUMENT, text)
 
@@ -38,7 +38,7 @@ def check_parts(path: bytes, message: bytes) -> None:
 
 
 class Weight:
-    """That of one request."""
+    """The cost of one request."""
 
     __slots__ = ("_kind", "_parts", "entries", "is_local")
 

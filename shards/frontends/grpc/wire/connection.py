@@ -77,9 +77,9 @@ MAX_FRAME_SIZE: Final = 5
 MAX_HEADER_LIST_SIZE: Final = 6
 
 HEAD_BYTES: Final = 9
-"""What a frame has before its payload."""
+"""The size of a frame's header."""
 PREFIX_BYTES: Final = 5
-"""What a message has before its data."""
+"""The size of a message's prefix."""
 FRAME_BYTES_MAX: Final = 16 * 1024
 """The largest payload of a frame, both ways."""
 MESSAGE_BYTES_MAX: Final = 2 << 20
@@ -91,9 +91,9 @@ BLOCK_BYTES_MAX: Final = 32 * 1024
 STREAMS_MAX: Final = 10_000
 """How many calls a client may have under way, unless the port says otherwise."""
 STREAM_WINDOW_BYTES: Final = 65535
-"""What a client may send for a call before the service has taken any of it: the protocol's default."""
+"""Bytes that a client may send for a call before the service has taken any of it: the protocol's default."""
 WINDOW_BYTES: Final = 1 << 20
-"""What may be on its way to this end, for all calls."""
+"""Bytes that may be on their way to this end, for all calls."""
 WINDOW_BYTES_MAX: Final = (1 << 31) - 1
 LARGE_BYTES_MAX: Final = 32 << 20
 """If the client was granted this much for messages that are larger than a stream's window, others wait."""
@@ -134,12 +134,12 @@ _FRAME_PREFIX: Final = struct.Struct(">HBBBIBI")
 
 
 def encode_refusal(text: str) -> bytes:
-    """What a client of HTTP/2 gets that is not served."""
+    """The frames for an HTTP/2 client that is not served."""
     return frame(SETTINGS, 0, 0, b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode())
 
 
 def too_large(size: int, size_max: int) -> str:
-    """What servers of gRPC say about a message that is too large. Clients compare this text."""
+    """gRPC's standard text for a message that is too large. Clients compare it."""
     return f"grpc: received message larger than max ({size} vs. {size_max})"
 
 
@@ -167,7 +167,7 @@ class NotHttp2(Exception):
     def __init__(self, data: bytes) -> None:
         super().__init__("this is no client of HTTP/2")
         self.data: Final = data
-        """What it has sent."""
+        """The bytes that it has sent."""
 
 
 class Broken(Exception):
@@ -198,7 +198,7 @@ class Call:
         self.held = 0
         """How much was received that the service has not taken. Compressed messages count as inflated."""
         self.partial: bytearray | None = None
-        """What has come of a message that is not complete."""
+        """The beginning of a message that is not complete."""
         self.missing = 0
         """How much of it is still to come."""
         self.received = 0
@@ -212,7 +212,7 @@ class Call:
         self.used = 0
         """How much of the client's window for the stream is used up."""
         self.unsent: deque[bytes] = deque()
-        """What waits for the client's windows."""
+        """Data that waits for the client's windows."""
         self.offset = 0
         """How much of the first part was sent."""
         self.unsent_bytes = 0
@@ -222,7 +222,7 @@ class Call:
         self.trailers: list[Field] | None = None
         # For the owner of the connection.
         self.is_answered = False
-        """Whether somebody sees to the answer."""
+        """Whether a method has begun to answer it."""
         self.take: Callable[[bytes | None, bool], object] | None = None
         """Takes further messages."""
         self.cancel: Callable[[], object] | None = None
@@ -297,15 +297,15 @@ class Http2Connection:
         """A header block that is not complete: its stream, its first flags, and what has come of it."""
         self._decoder: Final = Decoder()
         self._requests: Final[dict[bytes, Request]] = {}
-        """What header blocks mean, since most calls of a client have equal ones."""
+        """Parsed header blocks, since most calls of a client have equal ones."""
         self._requests_at = 0
         """The count of the decoder's changes for which that holds."""
         self._credit = WINDOW_BYTES
-        """What the client may send for all calls."""
+        """Bytes that the client may send for all calls."""
         self._held = 0
-        """What was received for calls under way."""
+        """Bytes received for calls under way."""
         self._large = 0
-        """What was granted for large messages."""
+        """Bytes granted for large messages."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls that wait until fewer large messages are under way."""
         self.inflated_bytes_max = MESSAGE_BYTES_MAX
@@ -339,7 +339,7 @@ class Http2Connection:
         self._waiting: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls with something to send, which take turns."""
         self._stuck: Final[dict[int, Call]] = {}
-        """Those whose own window is used up."""
+        """Calls whose own window is used up."""
         self.needing_leader: Final[list[Call]] = []
         """New calls of gRPC with the metadata ``hasleader``. The owner takes them from here."""
         self.postponed: Final[list[Call]] = []

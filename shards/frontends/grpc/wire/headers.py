@@ -10,7 +10,7 @@ Field = tuple[bytes, bytes]
 TABLE_BYTES: Final = 4096
 """The most that the dynamic table of either end holds: the protocol's default."""
 ENTRY_BYTES: Final = 32
-"""What a field counts beside its name and value."""
+"""HPACK's overhead for a field, beside its name and value."""
 LIST_BYTES_MAX: Final = 16 * 1024
 """The most that a request's headers may have, counted like this."""
 TEXT_MAX: Final = 1024
@@ -282,7 +282,7 @@ class Encoder:
         self._known = 0
         """How many of the two fields are in the table."""
         self._prefix = b""
-        """What the next block has to begin with."""
+        """The bytes with which the next block has to begin."""
         self.is_ready = False
         """Whether :data:`BEGIN` and :data:`SUCCESS` can be sent."""
 

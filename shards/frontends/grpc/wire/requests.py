@@ -1,4 +1,4 @@
-"""What the headers of a request say."""
+"""Parses the headers of a request."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, 
 _DIGITS_MAX: Final = 8
 _GRPC: Final = b"application/grpc"
 PLAIN_PREFIX: Final = b"grpc-metadata-"
-"""What the names of metadata begin with in a plain request of HTTP."""
+"""The prefix of the names of metadata in a plain HTTP request."""
 
 
 class Malformed(Exception):

@@ -28,7 +28,7 @@ from tests.helpers.waiting import GUARD_S
 COUNTERS = [f"c{number}" for number in range(50)]  # Enough that each of three groups has some.
 
 
-def interrupted(*_: object) -> None:
+def interrupted(*_: object, **__: object) -> None:
     raise KeyboardInterrupt
 
 
