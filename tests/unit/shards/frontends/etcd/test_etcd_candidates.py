@@ -101,7 +101,7 @@ async def test_limits_refuse_only_callers_that_would_wait(autojump_clock: MockCl
     async with staged() as stage:
         lock = Lock(stage)
         full = {"limits-": {"waiting_calls": 1}, "reached-": {"waiting_calls": 1}}
-        with stage.feed.client_limits.waiter(
+        with stage.feed.usage.waiter(
             (client_limits.WAITING_MAX - 2) * client_limits.KEY_BYTES
         ):  # It leaves room for one.
             for number, settings in enumerate((full, full, {}, {})):

@@ -137,7 +137,7 @@ async def test_a_client_that_does_not_read_piles_up_little_and_delays_no_other(
             stalled.watch(b"b", b"a")
         await settle()
         assert len(other.events()[0]) == 12
-        assert stage.feed.client_limits.backlog_bytes < 4 * len(LARGE) and stalled.unsent_max < 2 * len(LARGE)
+        assert stage.feed.usage.backlog_bytes < 4 * len(LARGE) and stalled.unsent_max < 2 * len(LARGE)
         assert stalled._asked.statistics().current_buffer_used
         stalled.read()
         await settle()
@@ -260,7 +260,7 @@ async def test_watches_past_a_limit_are_refused_until_others_end(
     monkeypatch.setattr(watches, "WATCHES_MAX", 2)
     others = (client_limits.WATCHES_MAX - 5) * client_limits.KEY_BYTES  # They leave room for four.
     async with staged() as stage:
-        stage.feed.client_limits.add_watch(others)
+        stage.feed.usage.add_watch(others)
         first, second = stage.client(), stage.client()
         for key in keys(3):
             first.watch(key)
@@ -275,7 +275,7 @@ async def test_watches_past_a_limit_are_refused_until_others_end(
         second.watch(bytes(2 * client_limits.KEY_BYTES))
         await settle()
         assert second.answers[-1].watch_id == 0
-        stage.feed.client_limits.remove_watch(others)
+        stage.feed.usage.remove_watch(others)
 
 
 async def test_a_reached_quota_refuses_new_watches_but_not_resumed_ones(autojump_clock: MockClock) -> None:
