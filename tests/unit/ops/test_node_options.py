@@ -97,8 +97,9 @@ def test_the_manual_has_a_row_for_each_flag() -> None:
 def test_replica_config_has_each_option() -> None:
     wanted = {NAMED_OTHERWISE.get(name, name) for name in DECLARED.keys() - NOT_IN_REPLICA.keys()}
     present = {field.name for field in fields(ReplicaConfig)}
-    assert not wanted - present, "add them at the end of ReplicaConfig, or with a reason to NOT_IN_REPLICA"
-    assert not present - wanted, "these fields of ReplicaConfig are no options, or are in NOT_IN_REPLICA"
+    missing, surplus = sorted(wanted - present), sorted(present - wanted)
+    assert not missing, f"add {missing} at the end of ReplicaConfig, or with a reason to NOT_IN_REPLICA"
+    assert not surplus, f"ReplicaConfig has {surplus}, which are no options, or are in NOT_IN_REPLICA"
     assert NOT_IN_REPLICA.keys() <= DECLARED.keys()
 
 
