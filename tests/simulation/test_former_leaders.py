@@ -190,6 +190,17 @@ def test_a_session_expires_that_a_new_leader_applies_after_its_election(number: 
     stage.until(lambda: sessions(successor) == 0)
 
 
+def test_a_leader_forgets_the_lease_of_a_session_that_its_client_closed() -> None:
+    stage = Stage(0)
+    driver = stage.cluster.up[stage.former].engine.groups[GROUP]
+    stage.outcome(stage.begin(stage.inside, stage.inside.counter("count").increment()))
+    ((number, _, _),) = driver.applier.sessions
+    stage.inside.close()
+    stage.until(lambda: not driver.applier.sessions)
+    stage.until(lambda: driver.leases.due_ms is None)
+    assert driver.leads and not driver.leases.is_expiring(number)
+
+
 @pytest.mark.parametrize("number", range(SEEDS))
 def test_a_former_leader_serves_no_outdated_read(number: int) -> None:
     assert counts(number) == (2, 2)

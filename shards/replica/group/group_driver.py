@@ -371,7 +371,9 @@ class GroupDriver:
             self.intake.proposals.add(encode_fire(fire), fire, NO_REPLY)
         for number in self.leases.expired(now_ms) if self.leases.is_due(now_ms) else ():
             session = self.applier.session(number)
-            if session is not None:  # It may have ended in another way since its lease began.
+            if session is None:  # It has ended in another way, so no later entry would forget its lease.
+                self.leases.ended(number)
+            else:
                 expire = Expire(session[1], number)
                 self.intake.proposals.add(encode_expire(expire), expire, NO_REPLY)
 
