@@ -11,7 +11,8 @@ To add an option to ``quorate serve``, say ``--watches-max``:
    option's default to ``NodeConfig`` or ``EtcdSettings`` (``shards/runtime/process/config.py``), or to
    ``EngineSettings`` (``shards/replica/interfaces/settings.py``).
 2. Add a row to the table in ``docs/configuration.md``.
-3. Add a field of the same name at the end of ``ReplicaConfig`` (``replica.py``), and run ``make generated``.
+3. Add a field of the same name at the end of ``ReplicaConfig`` (``replica.py``). That class is public, so
+   run ``make generated`` and ``python -m tests.compat.public_api``.
 4. Run ``pytest tests/unit/ops/test_node_options.py``. It names whatever is still missing.
 
 A parser sees one value. Checks that involve several options, and defaults that depend on other options,
