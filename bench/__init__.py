@@ -1,1 +1,1 @@
-"""What puts the system to the test: the simulated world, workloads, load drivers and checks."""
+"""Simulators, fault injection, history checks and benchmarks. ``README.md`` has the layout."""

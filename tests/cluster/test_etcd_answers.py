@@ -13,7 +13,7 @@ import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.load.peers.serving import free_ports
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.comparing import Difference, compare
 from quorate.bench.verify.etcd_api.known import row_of
 from quorate.bench.verify.etcd_api.recording import Recording, load
@@ -45,7 +45,7 @@ def asked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asked]:
     try:
         recording = load(ROOT / "tests" / "fixtures" / "etcd_answers.gz")
         node.wait_until_ready()
-        with Connection(address, GUARD_S) as client:
+        with EtcdConnection(address, GUARD_S) as client:
             differences = list(compare(recording.exchanges, client))
         yield Asked(address, recording, differences)
     finally:

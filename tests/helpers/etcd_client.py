@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.bench.verify.etcd_api.client import Connection, Stream
+from quorate.bench.verify.etcd_api.client import EtcdConnection, Stream
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 
@@ -39,7 +39,7 @@ class Refused(Exception):
         self.status, self.text = status, text
 
 
-class EtcdClient(Connection):
+class EtcdClient(EtcdConnection):
     """A client of one server."""
 
     def ask(self, method: str, **fields: Any) -> Fields:

@@ -1,4 +1,4 @@
-"""Where the processor time of one write goes, step by step: ``python -m quorate.bench.budget``."""
+"""Where the CPU time of one write goes, step by step: ``python -m quorate.bench.budget``."""
 
 from quorate.bench.harness.program import require
 

@@ -1,4 +1,4 @@
-"""Where the processor time of one write goes: in the client, the leading node and the others, step by step.
+"""Where the CPU time of one write goes: in the client, the leading node and the others, step by step.
 
 ``python -m quorate.bench.budget`` starts three nodes, loads them with 16, 64 and 256 callers, and prints a
 table. It needs py-spy to tell the steps within the program apart.
@@ -174,7 +174,7 @@ def section(budget: Budget) -> Section:
     rows.append(["together", *(format_figure(part.account.total) for _, part in columns)])
     by = f"as {budget.profiler} saw it" if budget.profiler else "in one sum, since there was no profiler"
     return Section(
-        name="budget", title="Where the processor time of one write goes",
+        name="budget", title="Where the CPU time of one write goes",
         about=f"Microseconds for each write of 128 bytes. {KERNEL}, {SYNC} and {ROCKSDB}: as the kernel "
         f"counts them. Steps of the first thread within the program: {by}.",
         head=["µs a write", *(f"{load.callers}: {part.process}" for load, part in columns)],
@@ -194,7 +194,7 @@ def _panels(budget: Budget) -> Iterator[Panel]:
         for part in load.parts:
             found = {ALL_STEPS.index(name): amount for name, amount in part.steps().items() if amount}
             rows.append(Bar(part.process, 0, list(found.values()), colours=list(found)))
-        title, about = f"{load.callers} callers", "microseconds of processor time for each write"
+        title, about = f"{load.callers} callers", "microseconds of CPU time for each write"
         yield Panel(title, about, bars(f"{title}: {about}", Axis("µs a write", format=format_figure), rows))
 
 

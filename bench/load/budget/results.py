@@ -1,4 +1,4 @@
-"""Where the processor time of one write goes, as it is kept in a file."""
+"""Where the CPU time of one write goes, as it is kept in a file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ALL_STEPS: Final = (KERNEL, *(step for step in STEPS if step != REST), SYNC, ROC
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """Processor time of one process, as the kernel counts it for each thread."""
+    """CPU time of one process, as the kernel counts it for each thread."""
 
     user: float = 0.0
     """First thread, in the program."""
@@ -46,7 +46,7 @@ def add(accounts: Iterable[Account], factor: float = 1.0) -> Account:
 
 
 def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, ThreadTimes]) -> Account:
-    """What a process spent between two looks at its threads, in seconds."""
+    """The CPU seconds of a process between two samples of its threads."""
     spent = dict.fromkeys(Account.__struct_fields__, 0.0)
     for thread, now in after.items():
         then = before.get(thread, ThreadTimes(now.name, 0.0, 0.0))

@@ -1,4 +1,4 @@
-"""What clients notice while a node catches up by snapshot."""
+"""The latency of clients while a node catches up by snapshot."""
 
 from quorate.bench.harness.program import require
 

@@ -1,4 +1,4 @@
-"""What other clients notice while a node catches up by snapshot: ``python -m quorate.bench.catchup``.
+"""The latency of other clients while a node catches up by snapshot: ``python -m quorate.bench.catchup``.
 
 It stops one of three nodes, writes many entries, and starts the node again. A few callers write all the time,
 and their latencies are printed for each phase. Then it compares the hashes of all replicas.

@@ -1,4 +1,4 @@
-"""Lock holders without an event loop, for fleets that would otherwise take the servers' processors.
+"""Lock holders without an event loop, for fleets that would otherwise take the servers' CPUs.
 
 Each holder is the session of the Python client, so it renews its lease, reconnects and gives up its lock as
 that client does. One epoll and one heap of timers drive all of them. There is no TLS, and a
@@ -36,7 +36,7 @@ from quorate.router.session.settings import SessionSettings
 
 MODULE: Final = "quorate.bench.fleet.bare_holders"
 CLIENTS_EACH: Final = 5000
-"""A busy host gives each process an equal share of its processors, so more of them would starve the nodes."""
+"""A busy host gives each process an equal share of its CPUs, so more of them would starve the nodes."""
 _POLLS_A_TURN: Final = 100
 """Of sockets, and of timers. A session whose answer lies unread takes its node for silent, and one whose
 timer is late sends no keepalive. So neither may wait for all of the others."""

@@ -1,7 +1,7 @@
 """How the cost of Quorate grows with its state and its load, and what RocksDB's compactions cost.
 
 ``python -m quorate.bench.growth`` measures each section on new nodes, and prints tables. ``--report`` also
-writes a page with plots, ``--json`` keeps the figures, and ``--read`` shows them again.
+writes a page with plots, ``--json`` saves the results, and ``--read`` shows them again.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def _measure(options: Options) -> tuple[Growth, int]:
         except BaseException as error:
             cause = first_cause(error)
             if isinstance(cause, KeyboardInterrupt):
-                say(f"{name}: interrupted; these are the figures so far")
+                say(f"{name}: interrupted; these are the results so far")
                 return growth, INTERRUPTED
             if not isinstance(cause, (*FAILURES, ValueError, SubprocessError)):
                 raise

@@ -92,12 +92,12 @@ def add_options(program: Program, sections: Collection[str]) -> None:
     )
     add("--scales", "scales of the section size; 1 is ten times the usual", type=numbers)
     add("--memory-mb", "memory limit of each node in the section size", type=number, metavar="MB")
-    add("--size-minutes", "time limit for each scale", type=number, metavar="MINUTES")
+    add("--size-minutes", "timeout for each scale", type=number, metavar="MINUTES")
     add("--groups", "groups of all other clusters", type=count)
     add("--nodes", "nodes of clusters under load, and of idle ones", type=count)
     add("--port", "port of the first node; by default a free one", type=count)
     add_file_options(program)
-    add("--read", "measure nothing, and show the figures in this file", type=Path, metavar="FILE")
+    add("--read", "measure nothing, and show the results in this file", type=Path, metavar="FILE")
 
 
 class SectionFailed(RuntimeError):

@@ -48,7 +48,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Written(msgspec.Struct, frozen=True, kw_only=True):
-    """What all nodes together wrote during a load."""
+    """The bytes that all nodes wrote during a load."""
 
     value_bytes: int
     puts: int
@@ -133,7 +133,7 @@ class Idle(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sized(msgspec.Struct, frozen=True, kw_only=True):
-    """A figure of the section ``size``."""
+    """A measurement of the section ``size``."""
 
     scale: float
     """1 is ten times the usual size."""
@@ -143,7 +143,7 @@ class Sized(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Growth(msgspec.Struct, kw_only=True):
-    """The figures of all sections. Sections that were not measured are empty."""
+    """The results of all sections. Sections that were not measured are empty."""
 
     format: str = FORMAT
     version: int = VERSION

@@ -1,4 +1,4 @@
-"""Shows the figures of ``python -m quorate.bench.growth`` as tables and plots."""
+"""Shows the results of ``python -m quorate.bench.growth`` as tables and plots."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def _state(found: Sequence[State]) -> Section:
     return Section(
         name="state", title="Restart and memory against the size of the state",
         about="One node with values that cannot be compressed. Ready: from the start of the process until it "
-        "serves, with its files still in the machine's cache. Memory: resident memory of the node.",
+        "serves, with its files still in the page cache. Memory: resident memory of the node.",
         head=head, rows=rows, legend=legend if len(found) > 1 else (),
         panels=list(_state_panels(found)) if len(found) > 1 else (),
     )
@@ -245,12 +245,12 @@ def _idle(found: Sequence[Idle]) -> Section:
         for one in found
     ]
     head = [
-        "groups", "nodes", "seconds", "most MB", "median MB", "most CPU %", "median CPU %", "founding s",
+        "groups", "nodes", "seconds", "most MB", "median MB", "most CPU %", "median CPU %", "bootstrap s",
         "restart s",
     ]
     return Section(
         name="idle", title="Idle nodes",
-        about="Resident memory, processor time as a part of one core, and the time until new nodes serve, and"
+        about="Resident memory, CPU time as a part of one core, and the time until new nodes serve, and"
         " one that starts again.",
         head=head, rows=rows,
     )

@@ -40,12 +40,12 @@ EXTENDED: Final = 10_000
 """Elements that one call appends."""
 QUIET_SECONDS: Final = 3.0
 
-_Figure = tuple[str, str, float]
+_Result = tuple[str, str, float]
 """Name, unit and value."""
 
 
 def measure(options: Options) -> Iterator[Sized]:
-    """Measures each scale on new nodes. Gives each figure at once, so that an interrupted run keeps what
+    """Measures each scale on new nodes. Yields each result at once, so that an interrupted run keeps what
     it has. Raises SectionFailed or RuntimeError."""
     for scale in options.scales:
         for name, unit, value in _Sizing(options, scale).run():
@@ -63,8 +63,8 @@ class _Sizing:
         self._primitives: Final = max(round(PRIMITIVES * scale), 1)
         self._deadline: Final = time.monotonic() + options.size_minutes * 60
 
-    def run(self) -> Iterator[_Figure]:
-        """All figures, in order."""
+    def run(self) -> Iterator[_Result]:
+        """All results, in order."""
         options = self._options
         memory = round(options.memory_mb * 1e6)
         with a_directory(options.data) as directory:
@@ -88,7 +88,7 @@ class _Sizing:
                 yield "another map deleted", "s", self._timed(cluster, _delete)
                 yield "its rows removed", "s", self._timed(cluster, self._settle)
 
-    def _fill(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Figure]:
+    def _fill(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Result]:
         seconds = self._options.seconds
         yield from _latency("when there is nothing else", writers.measure(seconds))
         cluster.end(AWAY)
@@ -101,7 +101,7 @@ class _Sizing:
         yield "disk of a node", "MB", size_mb(cluster.data / STAYED[0])
         yield from _latency("beside all of it", writers.measure(seconds))
 
-    def _rejoin(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Figure]:
+    def _rejoin(self, cluster: Nodes, writers: BackgroundWriters) -> Iterator[_Result]:
         began = time.monotonic()
         yield "node that was away: ready", "s", cluster.serve(AWAY)
         installed = self._run(cluster, lambda _: catch_up(cluster, UNDER_WAY), NAMES)
@@ -111,7 +111,7 @@ class _Sizing:
         yield from _latency("while it catches up", writers.take())
         yield from _memory(cluster, "caught up", (AWAY,))
 
-    def _read(self, cluster: Nodes) -> Iterator[_Figure]:
+    def _read(self, cluster: Nodes) -> Iterator[_Result]:
         for name, work in (
             ("entries read all over", lambda url: read_samples(url, self._entries // len(MAPS), MAPS[0])),
             ("middle of the list read", self._get_middle), ("names listed", _list_names),
@@ -177,13 +177,13 @@ def _cpu(cluster: Nodes, name: str) -> float:
     return spent(cluster.pid(name)).cpu_seconds
 
 
-def _memory(cluster: Nodes, when: str, names: tuple[str, ...]) -> Iterator[_Figure]:
+def _memory(cluster: Nodes, when: str, names: tuple[str, ...]) -> Iterator[_Result]:
     pids = [cluster.pid(name) for name in names]
     yield f"memory, {when}", "MB", max(map(resident_mb, pids))
     yield f"most memory until then, {when}", "MB", max(map(peak_mb, pids))
 
 
-def _latency(when: str, found: Latency) -> Iterator[_Figure]:
+def _latency(when: str, found: Latency) -> Iterator[_Result]:
     yield f"small map {when}: p50", "ms", found.p50_ms
     yield f"small map {when}: p99", "ms", found.p99_ms
     yield f"small map {when}: longest", "ms", found.longest_ms

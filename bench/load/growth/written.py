@@ -104,7 +104,7 @@ async def _catch_up(cluster: Nodes) -> int:
 
 
 def received_bytes(pid: int) -> int | None:
-    """What the open TCP connections of a process have received. None if ``ss`` is missing."""
+    """The bytes that the open TCP connections of a process have received. None if ``ss`` is missing."""
     if shutil.which("ss") is None:
         return None
     lines = subprocess.run(["ss", "-tinpHO"], capture_output=True, text=True, check=True).stdout.splitlines()

@@ -1,1 +1,1 @@
-"""What a cluster with very many nodes would do."""
+"""Plans a cluster with very many nodes, without starting it."""

@@ -1,4 +1,4 @@
-"""What a cluster with very many nodes and groups would do, by the planner and the cluster's state alone.
+"""Runs the planner alone on the state of a cluster with very many nodes and groups.
 
 ``python -m quorate.bench.large`` builds one in memory, and prints how evenly it is spread, the size of its
 shard map, and what losing a zone costs: replicas that move, records in group 0, and the balance afterwards.
@@ -108,7 +108,7 @@ def _lose_zone(state: ClusterState) -> None:
         state = carried_out(state, steps)
     print(f"losing a zone       {len(lost)} nodes")
     print(f"  in group 0        {changes:,} changes with {record_bytes:,} bytes")
-    print(f"  planning          {rounds} plans, {seconds:.1f} s of processor time together")
+    print(f"  planning          {rounds} plans, {seconds:.1f} s of CPU time together")
     print(f"  each node then    {_spread(state)}")
 
 
@@ -123,7 +123,7 @@ def main(given: Sequence[str] | None = None) -> None:
         program.error("at least 4 nodes and 2 zones are needed, and no more zones than nodes")
     state, took = _timed(lambda: bootstrapped(options.nodes, options.groups, options.zones))
     print(f"cluster             {options.nodes} nodes in {options.zones} zones, {options.groups:,} groups")
-    print(f"  placing them      {took:.1f} s of processor time")
+    print(f"  placing them      {took:.1f} s of CPU time")
     print(f"  each node         {_spread(state)}")
     leaders = {group: placed[0].node for group, placed in state.placements.items()}
     encoded, encoding = _timed(state.shard_map.with_leaders(leaders).encode)

@@ -1,1 +1,1 @@
-"""What single steps of a command cost, without network, disk and consensus."""
+"""The cost of single steps of a command, without network, disk and consensus."""

@@ -1,6 +1,6 @@
-"""What single steps of a command cost, without network, disk and consensus.
+"""The cost of single steps of a command, without network, disk and consensus.
 
-``python -m quorate.bench.micro`` prints microseconds of processor time for each command, the best of several
+``python -m quorate.bench.micro`` prints microseconds of CPU time for each command, the best of several
 runs. ``--instructions`` counts instructions with valgrind instead, which other programs do not disturb.
 """
 
@@ -35,7 +35,7 @@ _EXECUTED: Final = re.compile(r"I\s+refs:\s+([\d,]+)")
 
 
 def microseconds(step: str, count: int, repeats: int) -> float:
-    """Processor time for each command: the minimum of ``repeats`` runs."""
+    """CPU time for each command: the minimum of ``repeats`` runs."""
     found = []
     for _ in range(repeats):
         sample = STEPS[step](count)

@@ -135,7 +135,7 @@ NATS_NOTE: Final = (
     " stream, not a quorum"
 )
 PYSYNCOBJ_NOTE: Final = (
-    "does not sync: its journal is a mapped file; the load runs in the leader's process, whose processor time"
+    "does not sync: its journal is a mapped file; the load runs in the leader's process, whose CPU time"
     " counts as the servers'"
 )
 PIPELINE_NOTE: Final = (
@@ -151,7 +151,7 @@ def _lacks_etcd() -> str | None:
 GO_PROGRAM: Final = installing.file(
     ETCD_PROGRAM, "the load generator in Go is not built", f"install Go 1.21 or newer and {HOW_CLIENTS}"
 )
-"""What the load by etcd's client in Go needs."""
+"""Checks that the load generator in Go is built."""
 _ZOOKEEPER: Final = installing.first(
     installing.program("java", "default-jre-headless"),
     installing.file(

@@ -64,7 +64,7 @@ async def prepare(client: Any, shape: Shape) -> None:
 
 
 def operation(client: Any, target: str, shape: Shape, caller: int) -> Operation:
-    """What a caller repeats."""
+    """The call that a caller repeats."""
     keys, value = Keys(shape, caller), value_of(shape)
 
     def write() -> Any:

@@ -1,5 +1,5 @@
-"""What load generators for other systems share. Their clients run on asyncio or on threads, as their users
-run them."""
+"""Shared parts of the load generators for other systems. Their clients run on asyncio or on threads, as
+their users run them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace,
 from quorate.bench.load.runs.results import Load, Shape
 
 Call = Callable[[], object]
-"""What one caller repeats on its thread."""
+"""The call that one caller repeats on its thread."""
 MIXED_READS: Final = 9
 """Reads to each write of ``mixed``."""
 
@@ -115,7 +115,7 @@ async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: O
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """What ``recovery`` needs of a system. Addresses are those of the target."""
+    """A system's part of ``recovery``. Addresses are those of the target."""
 
     put: Callable[[int], Awaitable[object]]
     """Writes the key with this number."""

@@ -57,7 +57,7 @@ async def prepare(context: Any, shape: Shape) -> Any:
 
 
 async def operation(context: Any, bucket: Any, target: str, shape: Shape, caller: int) -> Operation:
-    """What a caller repeats."""
+    """The call that a caller repeats."""
     keys, value = Keys(shape, caller), value_of(shape)
 
     def write() -> Any:

@@ -64,7 +64,7 @@ async def prepare(target: str, shape: Shape) -> None:
 
 
 def operation(connection: AsyncConnection[Any], shape: Shape, caller: int) -> Operation:
-    """What a caller repeats."""
+    """The call that a caller repeats."""
     keys, value = Keys(shape, caller), value_of(shape)
     writing, reading = connection.cursor(), connection.cursor(binary=True)
 

@@ -170,7 +170,7 @@ class QuoratePostgres(QuorateSubject):
     """``quorate serve --database`` under the Python client."""
 
     def missing(self) -> str | None:
-        """What to install first, or None."""
+        """The part to install first, or None."""
         return _missing()
 
     def version(self) -> str:
@@ -201,7 +201,7 @@ class PostgresAlone:
     spreads: Final = True
 
     def missing(self) -> str | None:
-        """What to install first, or None."""
+        """The part to install first, or None."""
         return _missing()
 
     def version(self) -> str:

@@ -77,11 +77,11 @@ class Node:
         self.entries.set(key_names(asked.shape.keys)[0], value, sync=True, timeout=GRACE_SECONDS)
         calls = [self._operation(asked.shape, caller) for caller in range(asked.shape.callers)]
         load = measure_threads(arguments, calls, (SyncObjException,), begun)
-        # This is also the server's process, so its processor time counts as the server's.
+        # This is also the server's process, so its CPU time counts as the server's.
         return msgspec.structs.replace(load, cpu_seconds=None)
 
     def _operation(self, shape: Shape, caller: int) -> Call:
-        """What a caller repeats."""
+        """The call that a caller repeats."""
         keys, value = Keys(shape, caller), value_of(shape)
         wait = {"sync": True, "timeout": GRACE_SECONDS}
 

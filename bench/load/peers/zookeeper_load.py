@@ -73,7 +73,7 @@ def prepare(client: Any, shape: Shape) -> None:
 
 
 def operation(client: Any, target: str, shape: Shape, caller: int) -> Call:
-    """What a caller repeats. Locks, queues and counters are kazoo's recipes."""
+    """The call that a caller repeats. Locks, queues and counters are kazoo's recipes."""
     keys, value = Keys(shape, caller), value_of(shape)
 
     def write() -> None:

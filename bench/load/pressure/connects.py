@@ -1,6 +1,6 @@
 """Connections that cost the program which opens them little: HELLO, WELCOME, and nothing else.
 
-A whole client, or a task for each connection, takes more processor time than the node that is to be measured.
+A whole client, or a task for each connection, takes more CPU time than the node that is to be measured.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Served(NamedTuple):
     seconds: float
     """Until the last one was greeted."""
     cpu_seconds: float
-    """Processor time of this process."""
+    """CPU time of this process."""
     slowest_ms: float
     """The longest time from connecting to WELCOME."""
 

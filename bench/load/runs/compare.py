@@ -66,7 +66,7 @@ class Comparison:
     lines: list[Compared] = field(default_factory=list)
     alone: list[Unmatched] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    """Other causes of a change: different computers, for instance."""
+    """Other causes of a change: different hosts, for instance."""
 
     def of(self, verdict: Verdict) -> list[Compared]:
         """Lines with a verdict."""
@@ -136,9 +136,9 @@ def _by_load(shape: Shape) -> tuple[Any, ...]:
 
 
 def _differences(old: Run, new: Run) -> Iterable[str]:
-    """Differences of computers, versions and failures, which can change figures, too."""
+    """Differences of hosts, versions and failures, which can change figures, too."""
     for name, was, now in old.machine.differences(new.machine):
-        yield f"the machines differ: {name} was {was}, now {now}"
+        yield f"the hosts differ: {name} was {was}, now {now}"
     versions = {one.name: one.version for one in old.subjects}
     for one in new.subjects:
         was = versions.get(one.name, one.version)

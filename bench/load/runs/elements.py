@@ -1,4 +1,4 @@
-"""Elements of HTML reports: tables, plots, and where the figures come from."""
+"""Elements of HTML reports: tables, plots, and the origin of the results."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ td.text{min-width:11em}td.word,th.word{text-align:left}td small{color:var(--soft
 
 
 class Measured(Protocol):
-    """Figures with their origin, which msgspec can encode."""
+    """Results with their origin, which msgspec can encode."""
 
     @property
     def began(self) -> str:
@@ -78,7 +78,7 @@ def plots(panels: Iterable[Panel]) -> str:
 
 
 def origin(measured: Measured) -> str:
-    """The computer, the time and the command of a measurement."""
+    """The host, the time and the command of a measurement."""
     machine = measured.machine
     facts = (
         f"begun {measured.began}", machine.cpu, f"{machine.cores} cores", f"{machine.memory_gb:g} GB",

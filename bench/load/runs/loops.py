@@ -17,7 +17,7 @@ from quorate.bench.load.runs.results import Load
 from quorate.primitives.errors import QuorateError
 
 Operation = Callable[[], Awaitable[object]]
-"""What one caller repeats."""
+"""The call that one caller repeats."""
 Failures = tuple[type[Exception], ...]
 """Errors that count as a failed call. Any other error ends the load."""
 GRACE_SECONDS: Final = 60.0

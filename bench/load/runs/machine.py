@@ -1,4 +1,4 @@
-"""Describes the computer that a benchmark runs on."""
+"""Describes the host that a benchmark runs on."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _PAGE: Final = b"x" * 4096
 
 
 def describe(directory: Path) -> MachineInfo:
-    """This computer, with the disk of an existing directory. Writes to it for a moment. Raises OSError."""
+    """This host, with the disk of an existing directory. Writes to it for a moment. Raises OSError."""
     return MachineInfo(
         cpu=_cpu(), cores=len(os.sched_getaffinity(0)), memory_gb=round(_memory_gb(), 1),
         system=f"{platform.system()} {platform.release()}",

@@ -18,13 +18,13 @@ BASE: Final = "quorate"
 
 @dataclass(frozen=True, slots=True)
 class Merged:
-    """The systems and figures of all runs."""
+    """The systems and results of all runs."""
 
     runs: Sequence[Run]
     base: str
     """The system with which the others are compared."""
     subjects: Sequence[SubjectInfo]
-    """Systems with figures, the base first."""
+    """Systems with results, the base first."""
     missing: Sequence[SubjectInfo]
     by_load: Mapping[tuple[str, Shape], Medians]
     """By system and shape."""
@@ -45,11 +45,11 @@ class Merged:
         return sorted({shape for _, shape in self.by_load if shape.workload == workload}, key=order)
 
     def find(self, subject: str, shape: Shape) -> Medians | None:
-        """The figures of one load on one system."""
+        """The results of one load on one system."""
         return self.by_load.get((subject, shape))
 
     def of(self, workload: str) -> list[SubjectInfo]:
-        """The systems with figures of a workload."""
+        """The systems with results of a workload."""
         having = {subject for subject, shape in self.by_load if shape.workload == workload}
         return [one for one in self.subjects if one.name in having]
 

@@ -76,7 +76,7 @@ async def fill(target: Map, shape: Shape) -> None:
 
 
 def operation(client: Openers, url: str, shape: Shape, caller: int) -> Operation:
-    """What a caller repeats. Raises KeyError for other workloads."""
+    """The call that a caller repeats. Raises KeyError for other workloads."""
     make = {
         "write": _write, "read": _read, "read-sequential": _read, "mixed": _mixed, "counter": _count,
         "lock": _lock, "lock-contended": _lock, "queue": _queue, "semaphore": _semaphore,

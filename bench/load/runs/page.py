@@ -30,7 +30,7 @@ def page(merged: Merged, progress: Callable[[str], None] = lambda workload: None
     if merged.failed:
         lines = "".join(f"<li>{escape(describe_failure(one))}</li>" for one in merged.failed)
         parts.append(f"<h2>Failed measurements</h2><ul>{lines}</ul>")
-    parts += ["<h2>Machine and command</h2>", *map(origin, merged.runs)]
+    parts += ["<h2>Host and command</h2>", *map(origin, merged.runs)]
     return document("Benchmark", STYLE, "\n".join(filter(None, parts)))
 
 
@@ -48,7 +48,7 @@ def _head(merged: Merged) -> str:
     shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles.items())
     links = " · ".join(f'<a href="#{escape(one)}">{escape(one)}</a>' for one in merged.workloads)
     return (
-        "<h1>Benchmark</h1><p>Systems took turns on one machine. Figures are medians of the repeats; "
+        "<h1>Benchmark</h1><p>Systems took turns on one host. Results are medians of the repeats; "
         "bands, and the lines on bars, show their range. At a rate, latencies count from when a call was "
         "due.</p>"
         f'<div class="tiles">{shown}</div>{_warning(merged.runs)}<nav>{links}</nav>'
@@ -58,7 +58,7 @@ def _head(merged: Merged) -> str:
 def _warning(runs: Sequence[Run]) -> str:
     if not any(run.machine.differences(runs[0].machine) for run in runs):
         return ""
-    return '<p><em class="bad">These runs are from different machines, which changes figures, too.</em></p>'
+    return '<p><em class="bad">These runs are from different hosts, which changes the results, too.</em></p>'
 
 
 def _systems(merged: Merged) -> str:
@@ -140,7 +140,7 @@ def _details(merged: Merged, workload: str) -> str:
         for one in groups
     ]
     head = ["load", word_cell("system", "th"), "repeats", *map(escape, names)]
-    return f"<details><summary>all figures: median and range</summary>{table(head, rows)}</details>"
+    return f"<details><summary>all results: median and range</summary>{table(head, rows)}</details>"
 
 
 def _spread(spread: Spread | None) -> str:

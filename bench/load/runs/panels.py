@@ -128,7 +128,7 @@ def _at(merged: Merged, shape: Shape, where: str, alone: bool) -> Iterator[Panel
     histograms = [(number, distribution(one.measurements)) for number, one in known]
     yield from distribution_panel(where, histograms)
     costs = f"{where}; µs an operation: servers, and the client paler"
-    yield from _bars("Processor time", costs, known, (SERVER_CPU.name, CLIENT_CPU.name))
+    yield from _bars("CPU time", costs, known, (SERVER_CPU.name, CLIENT_CPU.name))
     if shape.rate is None:
         yield from _bars("Memory", f"{where}; resident MB of the largest node", known, (MEMORY.name,))
 

@@ -1,4 +1,4 @@
-"""What a run measures, and in which order."""
+"""The measurements of a run, and their order."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOADER_S: Final = 1.0
 CLIENT_S: Final = 0.02
 """For each further client to connect and register, roughly."""
 MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
-"""What some workloads take in addition."""
+"""The extra time of some workloads."""
 
 
 def shapes(
@@ -74,8 +74,8 @@ class ClusterPlan:
 class Plan:
     """One run.
 
-    Only one cluster runs at a time, since even an idle one takes processor time. Servers take turns, forwards
-    and then backwards, so that slow changes of the computer affect all of them alike.
+    Only one cluster runs at a time, since even an idle one takes CPU time. Servers take turns, forwards
+    and then backwards, so that a drift in the host's speed affects all of them alike.
     """
 
     subjects: Sequence[Subject] = ()

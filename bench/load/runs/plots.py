@@ -33,7 +33,7 @@ class Panel(NamedTuple):
 
     title: str
     about: str
-    """What it shows, and how to read it."""
+    """Explains how to read it."""
     image: str
     """HTML."""
 

@@ -1,4 +1,4 @@
-"""What all load generators share: the command line, when calls are due, latencies, and the printed result.
+"""Shared parts of all load generators: the command line, the pace of calls, latencies, and the result.
 
 A load generator is a process that reads :class:`LoaderArguments`, makes calls when a :class:`Pace` says so,
 and prints a :class:`~quorate.bench.load.runs.results.Load` as its last line.
@@ -104,7 +104,7 @@ class Latencies:
 
 @dataclass(slots=True)
 class Seen:
-    """What came of the calls of a load."""
+    """The outcomes of the calls of a load."""
 
     latencies: Latencies = field(default_factory=Latencies)
     errors: int = 0

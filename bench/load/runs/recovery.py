@@ -30,7 +30,7 @@ _LOOK_SECONDS: Final = 0.01
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """What the measurement needs of a system. Servers are numbered in the order of their processes."""
+    """A system's part of the measurement. Servers are numbered in the order of their processes."""
 
     put: Callable[[int], Awaitable[object]]
     """Writes the key with this number."""

@@ -35,7 +35,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
-    """What the process that makes a load prints."""
+    """The result that a load generator prints."""
 
     operations: Annotated[int, msgspec.Meta(ge=0)]
     seconds: Annotated[float, msgspec.Meta(gt=0)]
@@ -49,7 +49,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     p999_ms: float | None = None
     longest_ms: Duration
     cpu_seconds: float | None = None
-    """Processor time of the process during the measurement."""
+    """CPU time of the process during the measurement."""
     peak_mb: float | None = None
     """The largest resident memory of the process."""
     extra: dict[str, float] = {}
@@ -57,7 +57,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Cost(msgspec.Struct, frozen=True, kw_only=True):
-    """What all servers together spent during a measurement."""
+    """The resources that all servers used during a measurement."""
 
     cpu_seconds: float
     resident_mb: list[float]
@@ -92,7 +92,7 @@ class SubjectInfo(msgspec.Struct, frozen=True, kw_only=True):
     title: str
     version: str = ""
     note: str = ""
-    """What readers of a comparison must know."""
+    """A caveat for readers of a comparison."""
     missing: str | None = None
     """Why it was not measured, and what to install."""
 
@@ -107,7 +107,7 @@ class Failed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """The computer that a measurement ran on. Files of results call it ``machine``."""
+    """The host that a measurement ran on. Files of results call it ``machine``."""
 
     cpu: str
     cores: int
@@ -118,7 +118,7 @@ class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
     """File system and device, and after a comma the time of a sync."""
 
     def differences(self, other: MachineInfo) -> list[tuple[str, Any, Any]]:
-        """Fields in which two computers differ, with both values. The time of a sync does not count."""
+        """Fields in which two hosts differ, with both values. The time of a sync does not count."""
         mine, others = (structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other))
         pairs = ((name, getattr(mine, name), getattr(others, name)) for name in self.__struct_fields__)
         return [pair for pair in pairs if pair[1] != pair[2]]

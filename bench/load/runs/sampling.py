@@ -1,4 +1,4 @@
-"""What processes spend, as the Linux kernel counts it in ``/proc``."""
+"""The CPU time, memory and disk writes of processes, as the Linux kernel counts it in ``/proc``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _STATE, _PARENT, _USER, _SYSTEM, _ENDED_USER, _ENDED_SYSTEM, _STARTED = 0, 1, 11
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """By a process since it started."""
+    """The usage of a process since it started."""
 
     cpu_seconds: float
     written_bytes: int | None
@@ -27,7 +27,7 @@ class Spent:
 
 
 def spent(pid: int) -> Spent:
-    """What a process spent so far. Raises ProcessLookupError if it has ended."""
+    """The usage of a process so far. Raises ProcessLookupError if it has ended."""
     try:
         fields = _stat(_PROC / str(pid))
         written = _written_bytes(pid)
@@ -39,7 +39,7 @@ def spent(pid: int) -> Spent:
 
 
 def spent_with_children(pid: int) -> Spent:
-    """What a process and its children spent so far, also children that have ended. Raises
+    """The usage of a process and its children so far, including exited ones. Raises
     ProcessLookupError."""
     while True:
         children = _children(pid)
@@ -79,7 +79,7 @@ def _exact_cpu_seconds(pid: int) -> float:
 
 
 class ThreadTimes(NamedTuple):
-    """Processor time of one thread, in seconds."""
+    """CPU time of one thread, in seconds."""
 
     name: str
     user: float
@@ -87,7 +87,7 @@ class ThreadTimes(NamedTuple):
 
 
 def threads(pid: int) -> dict[int, ThreadTimes]:
-    """What each thread of a process spent so far. The first thread has the number of the process. Raises
+    """The CPU time of each thread of a process. The first thread has the number of the process. Raises
     ProcessLookupError."""
     found = {}
     try:
@@ -168,7 +168,7 @@ class Meter:
         return spent_with_children(pid) if pid == self._parent else spent(pid)
 
     def read(self, pids: Sequence[int]) -> Cost | None:
-        """What the processes spent; None if there are none, or if one was replaced. Raises
+        """The usage of the processes; None if there are none, or if one was replaced. Raises
         ProcessLookupError."""
         if not pids or set(pids) != self._first.keys():
             return None

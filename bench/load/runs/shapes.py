@@ -61,7 +61,7 @@ def stated(shape: Shape) -> list[Dimension]:
 
 
 def shared(shapes: Iterable[Shape]) -> str:
-    """What all shapes have in common: ``3 nodes, 16 groups``."""
+    """Describes the dimensions that all shapes share: ``3 nodes, 16 groups``."""
     known = list(shapes)
     vary = varying(known)
     return describe(known[0], [one for one in stated(known[0])[::-1] if one not in vary])

@@ -1,4 +1,4 @@
-"""What a system must provide to be measured."""
+"""The interfaces that a system implements to be measured."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Subject(Protocol):
 
     @property
     def note(self) -> str:
-        """What readers of a comparison must know. May be empty."""
+        """A caveat for readers of a comparison. May be empty."""
 
     @property
     def workloads(self) -> frozenset[str]:

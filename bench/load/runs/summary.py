@@ -1,4 +1,4 @@
-"""The figures of runs on a terminal: a table for each workload."""
+"""The results of runs on a terminal: a table for each workload."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ WIDTH: Final = 200
 
 
 def show_here(runs: Sequence[Run], base: str) -> None:
-    """Prints all figures, and notes on the systems."""
+    """Prints all results, and notes on the systems."""
     console = Console(highlight=False, width=None if sys.stdout.isatty() else WIDTH)
     merged = merge(runs, base)
     for workload in merged.workloads:
@@ -114,6 +114,6 @@ def _legend(merged: Merged) -> Iterator[str]:
         about = " · ".join(part for part in (one.title, one.version, one.note) if part)
         yield f"{one.name}: {about}"
     for one in merged.missing:
-        yield f"{one.name}: not measured: {one.missing or 'it has no figures'}"
+        yield f"{one.name}: not measured: {one.missing or 'it has no results'}"
     for failure in merged.failed:
         yield f"failed: {describe_failure(failure)}"

@@ -14,13 +14,13 @@ OPEN_CALLERS: Final = 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """One kind of load. All load generators follow these definitions, so that their figures can be
+    """One kind of load. All load generators follow these definitions, so that their results can be
     compared."""
 
     title: str
-    """What one operation is."""
+    """Describes one operation."""
     unit: str = "calls"
-    """What operations are called."""
+    """The plural noun for its operations."""
     callers: tuple[int, ...] = USUAL
     """Default numbers of callers."""
     fixed_callers: bool = False
@@ -140,7 +140,7 @@ WORKLOADS: Final[dict[str, Workload]] = {
     ),
     "transaction": Workload(
         title="put an entry of a map, add to a counter and append to a log, at once; callers share 16 keys"
-        " under which these lie together",
+        " under which these are co-located",
         unit="transactions", has_values=True,
     ),
     "fanout": Workload(

@@ -1,6 +1,6 @@
 """How writes grow with the number of nodes: ``python -m quorate.bench.scale``.
 
-A control group holds each server to the same small share of a core, so that one computer stands for many, and
+A control group holds each server to the same small share of a core, so that one host stands for many, and
 has time left for the load. Needs root.
 """
 
@@ -17,7 +17,7 @@ from quorate.bench.load.runs.registry import SUBJECTS
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.runner import OVERTIME_SECONDS, Costs, run_load
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.scenario.limits import ProcessorLimit
+from quorate.bench.load.scenario.limits import CpuLimit
 
 WARM_UP_SECONDS = 5.0
 """Slow nodes take long to open the sessions."""
@@ -29,7 +29,7 @@ def measure(subject: Subject, shape: Shape, share: float, seconds: float) -> flo
         cluster = subject.start(directory, shape.nodes, shape.groups)
         try:
             for pid in cluster.pids:
-                limit = ProcessorLimit(f"quorate-{pid}", share)
+                limit = CpuLimit(f"quorate-{pid}", share)
                 limits.callback(limit.close)
                 limit.add(pid)
             command = subject.load(cluster, shape, seconds, WARM_UP_SECONDS)

@@ -1,4 +1,4 @@
-"""Limits for the memory and the processor time of a process."""
+"""Limits for the memory and the CPU time of a process."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 
 _V2: Final = Path("/sys/fs/cgroup")
 _PERIOD_US: Final = 10_000
-"""Of a limit for processor time. A process that has used its share waits for the next period."""
+"""The period of a CPU limit. A process that has used its share waits for the next period."""
 _QUOTA_US_MIN: Final = 1000
 
 
@@ -43,7 +43,7 @@ class MemoryLimit:
             self._group.rmdir()
 
 
-class ProcessorLimit:
+class CpuLimit:
     """A share of a core for a process, with all its threads."""
 
     def __init__(self, name: str, share: float) -> None:
@@ -53,7 +53,7 @@ class ProcessorLimit:
         first = {"cpu.cfs_period_us": period_us, "cpu.cfs_quota_us": quota_us}
         group = _make_group(name, "cpu", first, {"cpu.max": f"{quota_us} {period_us}"})
         if group is None:
-            raise RuntimeError("no control group for processor time can be made here; run this as root")
+            raise RuntimeError("no control group for CPU time can be made here; run this as root")
         self._group: Final = group
 
     def add(self, pid: int) -> None:

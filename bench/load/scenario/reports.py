@@ -36,7 +36,7 @@ class Section:
     name: str
     title: str
     about: str
-    """What was measured, and how to read it."""
+    """Explains the measurement, and how to read it."""
     head: Sequence[str]
     rows: Sequence[Sequence[str]]
     """The first cell of each row is its title."""
@@ -106,7 +106,7 @@ def page(title: str, about: str, sections: Sequence[Section], measured: Measured
     links = " · ".join(f'<a href="#{escape(one.name)}">{escape(one.title)}</a>' for one in sections)
     parts = [
         f"<h1>{escape(title)}</h1><p>{escape(about)}</p><nav>{links}</nav>", *map(_section, sections),
-        "<h2>Machine and command</h2>", origin(measured),
+        "<h2>Host and command</h2>", origin(measured),
     ]
     return document(title, STYLE, "\n".join(parts))
 

@@ -14,7 +14,7 @@ from celery import Celery
 TRANSPORT: Final = "quorate.celery:Transport"
 CONCURRENCY: Final = 2
 TIMES: Final = struct.Struct("dd")
-"""What a task appends to the file: when it was sent and when it ran, by the monotonic clock."""
+"""The record that a task appends: when it was sent and when it ran, by the monotonic clock."""
 
 
 def make_app(url: str, times: Path) -> Any:

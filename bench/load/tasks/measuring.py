@@ -52,7 +52,7 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
         worker.wait(lambda: file.stat().st_size >= sent * TIMES.size, WAIT_SECONDS)
         times = list(TIMES.iter_unpack(file.read_bytes()))
         if len(dict(times)) != len(times):
-            raise RuntimeError(f"a task ran twice on {url}, so the figures would be wrong; measure again")
+            raise RuntimeError(f"a task ran twice on {url}, so the results would be wrong; measure again")
         return times[-count:]
 
     with make_app(url, file) as app:

@@ -35,7 +35,7 @@ from quorate.router.client.openers import Openers
 CALLERS: Final = 24
 LONGEST_SECONDS: Final = (0.02, 1.0)
 """The longest time until a call is cancelled. It begins with the first of these, and grows up to the second
-until a third of the calls complete, so that calls are cancelled at all stages on slow computers, too."""
+until a third of the calls complete, so that calls are cancelled at all stages on slow hosts, too."""
 GROWTH: Final = 1.03
 LEASE_SECONDS: Final = 0.02
 """The longest time until the client loses its session, if it does."""

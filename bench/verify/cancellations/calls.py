@@ -37,7 +37,7 @@ Call = Callable[[], Coroutine[Any, Any, Any]]
 
 
 class Stage(NamedTuple):
-    """What all targets share."""
+    """The clients and settings that all targets share."""
 
     client: Openers
     """Its calls are cancelled."""
@@ -67,7 +67,7 @@ class Target:
             await result.release()
 
     def works(self) -> Sequence[Call]:
-        """What keeps the primitive busy, until it is cancelled."""
+        """The tasks that keep the primitive busy, until they are cancelled."""
         return ()
 
     async def is_clean(self) -> bool:
@@ -478,4 +478,4 @@ def targets(stage: Stage) -> list[Target]:
 
 
 LOST: Final = (SessionLost, MembershipEnded)
-"""What calls raise when their client loses its session."""
+"""The errors that calls raise when their client loses its session."""

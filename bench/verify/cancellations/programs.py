@@ -33,7 +33,7 @@ from quorate.router.client.client import connect
 SHORTEST_SECONDS: Final = 0.002
 LONGEST_SECONDS: Final = 1.0
 """The longest time until a call is interrupted lies between these. It grows until a third of the calls
-complete, so that calls are interrupted at all stages on slow computers, too."""
+complete, so that calls are interrupted at all stages on slow hosts, too."""
 GROWTH: Final = 1.1
 EPISODE: Final = 200
 """After so many interruptions, another program goes on with other primitives."""
@@ -62,7 +62,7 @@ def _signal_at(step: int, files: str) -> Callable[[FrameType, str, object], None
 
 
 class Program:
-    """What the programs of all styles share."""
+    """The base of the programs of all styles."""
 
     FILES = "/blocking/"
     """These have the functions through which a result passes to the program."""
@@ -146,11 +146,11 @@ class Threads(Program):
                 self.is_open = False
                 raise self.dice.choice((KeyboardInterrupt, TimeLimit))
 
-        former = signal.signal(signal.SIGALRM, handle)
+        previous = signal.signal(signal.SIGALRM, handle)
         try:
             yield
         finally:
-            signal.signal(signal.SIGALRM, former)
+            signal.signal(signal.SIGALRM, previous)
 
     def _interrupt(self, client: Any, calls: dict[str, Callable[[], Any]], member: Any) -> None:
         kind, number = self.dice.choice(KINDS), next(self.numbers)
@@ -245,13 +245,13 @@ class Trio(Loops):
 
     def run(self) -> None:
         # As if the user pressed Ctrl-C when the timer expires.
-        former = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
+        previous = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
         # Programs that were started in the background ignore it.
         ignored = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             trio.run(trio.lowlevel.enable_ki_protection(self.main))
         finally:
-            signal.signal(signal.SIGALRM, former)
+            signal.signal(signal.SIGALRM, previous)
             signal.signal(signal.SIGINT, ignored)
 
     async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:

@@ -24,7 +24,7 @@ from quorate.router.blocking.client import connect
 from quorate.router.blocking.handles_generated import Client
 
 KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
-"""What programs take."""
+"""The kinds of things that programs take."""
 PERMITS: Final = 2
 STOCK: Final = 3
 """So many elements and tasks are there at most, so that calls often wait."""
@@ -42,9 +42,9 @@ class Supply:
     def __init__(self, url: str, name: str, seed: int) -> None:
         self.name: Final = name
         self.taken: Final[dict[int, Any]] = {}
-        """What programs took from the queue, by any number of their own."""
+        """The elements that programs took from the queue, by any number of their own."""
         self.interrupted: Final[Counter[str]] = Counter()
-        self._client: Final[Client] = connect(url, session_timeout=60)  # Tests share slow computers.
+        self._client: Final[Client] = connect(url, session_timeout=60)  # Tests share slow hosts.
         self._dice: Final = Random(seed)
         self._is_over: Final = threading.Event()
         self._offered = 0

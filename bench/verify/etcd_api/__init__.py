@@ -1,1 +1,1 @@
-"""Compares the port for etcd with a real etcd: single requests, and trials of size, crowd and outage."""
+"""Compares Quorate's etcd API with a real etcd: single requests, and trials of size, crowd and outage."""

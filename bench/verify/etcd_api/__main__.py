@@ -18,7 +18,7 @@ from typing import Final
 
 from quorate.bench.harness.etcd import build_member
 from quorate.bench.harness.launcher import a_directory
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.comparing import compare, conversation, narrowed
 from quorate.bench.verify.etcd_api.known import row_of, row_of_request
 from quorate.bench.verify.etcd_api.recording import Recording, save
@@ -98,7 +98,7 @@ def _both(arguments: argparse.Namespace, members: int) -> Iterator[tuple[System,
 def _record(arguments: argparse.Namespace) -> None:
     seed = arguments.first
     with _started(Etcd, 1, arguments.etcd) as etcd:
-        with Connection(etcd.addresses[0], PATIENCE_S) as client:
+        with EtcdConnection(etcd.addresses[0], PATIENCE_S) as client:
             exchanges = list(conversation(client, seed, arguments.requests))
         results = run_all(TRIALS.values(), etcd.addresses[0], seed, is_short=True)
     save(arguments.record, Recording(seed, exchanges, results))
@@ -124,7 +124,7 @@ def _compare(arguments: argparse.Namespace, seed: int) -> int:
 
 def _compare_requests(systems: tuple[System, System], seed: int, count: int) -> int:
     with ExitStack() as stack:
-        etcd, ours = (stack.enter_context(Connection(one.addresses[0], PATIENCE_S)) for one in systems)
+        etcd, ours = (stack.enter_context(EtcdConnection(one.addresses[0], PATIENCE_S)) for one in systems)
         differences = list(compare(conversation(etcd, seed, count), ours))
     found = 0
     for one in differences:

@@ -31,7 +31,7 @@ class Answer(NamedTuple):
     message: bytes
 
 
-class Connection:
+class EtcdConnection:
     """A connection to one server."""
 
     def __init__(
@@ -46,7 +46,7 @@ class Connection:
         secured = None if tls is None else tls.wrap_socket(plain, server_hostname=host)
         self._socket: Final = secured or plain
         self.protocol: Final = None if secured is None else secured.selected_alpn_protocol()
-        """What both sides have chosen for TLS."""
+        """The protocol that ALPN has negotiated."""
         self._http: Final = h2.connection.H2Connection(
             h2.config.H2Configuration(client_side=True, header_encoding=None)
         )
@@ -142,7 +142,7 @@ class Connection:
 class Stream:
     """A call under way."""
 
-    def __init__(self, connection: Connection, number: int) -> None:
+    def __init__(self, connection: EtcdConnection, number: int) -> None:
         self._connection: Final = connection
         self._number: Final = number
         self._data: Final = bytearray()

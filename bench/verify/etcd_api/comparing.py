@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.verify.etcd_api.cases import cases, dialogue
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.requests import Request, Requests, fields_of
 from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 
@@ -34,7 +34,7 @@ class Difference(NamedTuple):
 
 
 def plain(message: Any) -> Any:
-    """What an answer says, without fields that have no defined value."""
+    """An answer without the fields that have no defined value."""
     if isinstance(message, dict):
         return {
             name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value
@@ -56,7 +56,7 @@ def narrowed(expected: Any, got: Any) -> tuple[str, Any, Any]:
     return f"[{differing[0]!r}]{path}", expected, got
 
 
-def ask(server: Connection, request: Request) -> Any:
+def ask(server: EtcdConnection, request: Request) -> Any:
     """A server's answer to a request: what it says, or code and text of its refusal."""
     status, text, data = server.call(request.path, request.encode())
     if status:
@@ -69,7 +69,7 @@ def ask(server: Connection, request: Request) -> Any:
     return plain(answer)
 
 
-def watch(server: Connection, request: Fields, revision: int) -> Any:
+def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
     """The events of a watch up to a revision, and how it ended. Servers do not tell progress while a watch
     is behind. So it asks whenever nothing more comes."""
     stream = server.begin(WATCH)
@@ -86,7 +86,7 @@ def watch(server: Connection, request: Fields, revision: int) -> Any:
     return [events, "ended", stream.status, stream.text]
 
 
-def converse(server: Connection, steps: Iterable[tuple[Fields, int]]) -> Any:
+def converse(server: EtcdConnection, steps: Iterable[tuple[Fields, int]]) -> Any:
     """The answers on a stream of watches: ``steps`` has requests, and how many answers each has."""
     stream = server.begin(WATCH)
     last: Fields = {}
@@ -116,14 +116,14 @@ class Exchanged(NamedTuple):
     answer: Any
 
 
-def answer_of(server: Connection, request: Request, revision: int) -> Any:
+def answer_of(server: EtcdConnection, request: Request, revision: int) -> Any:
     """A server's answer to any of the requests that :func:`conversation` makes."""
     if request.name == "Watch":
         return watch(server, request.message, revision)
     return converse(server, dialogue(revision)) if request.name == DIALOGUE else ask(server, request)
 
 
-def conversation(server: Connection, seed: int, count: int) -> Iterator[Exchanged]:
+def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exchanged]:
     """Sends a new server all corner cases, and then ``count`` random requests."""
     requests = Requests(seed)
     oldest = 1
@@ -146,7 +146,7 @@ def conversation(server: Connection, seed: int, count: int) -> Iterator[Exchange
             yield send(Request(WATCH, "Watch", requests.watch(oldest)))
 
 
-def compare(seen: Iterable[Exchanged], got: Connection) -> Iterator[Difference]:
+def compare(seen: Iterable[Exchanged], got: EtcdConnection) -> Iterator[Difference]:
     """Sends the requests of a conversation to another new server, too. Yields what differs."""
     for number, (request, revision, expected) in enumerate(seen):
         answer = answer_of(got, request, revision)

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.scene import PATIENCE_S, Observations, Scene, digest, step
 from quorate.bench.verify.etcd_api.size import REQUEST_BYTES_MAX
 from quorate.bench.verify.etcd_api.streams import Renewals, Watches
@@ -53,7 +53,7 @@ def watches_that_catch_up(scene: Scene) -> Observations:
 def watcher_that_pauses(scene: Scene) -> Observations:
     """A client reads nothing while much changes. Others are served meanwhile, and it misses no event."""
     count, size = scene.pick("keys and bytes", (12, 100_000), (3000, 1000), (120, 100_000))
-    with Connection(scene.address, PATIENCE_S) as client:
+    with EtcdConnection(scene.address, PATIENCE_S) as client:
         paused, reading = Watches(scene.beside(client)), Watches(scene)
         paused.add(scene.all, {"key": scene.key(count - 1)})
         reading.add({"key": scene.key(count - 1)})

@@ -35,7 +35,7 @@ def _text(key: bytes) -> str:
 
 
 def health_checks(scene: Scene) -> Observations:
-    """What probes ask a healthy member."""
+    """The requests of health probes to a healthy member."""
     yield "gRPC", grpc_health(scene)
     yield "gRPC, unknown service", grpc_health(scene, b"nothing")
     stream = scene.client.begin("/grpc.health.v1.Health/Watch")
@@ -122,7 +122,7 @@ def _frame(request: Any) -> bytes:
 
 
 def _result(source: BinaryIO) -> Any:
-    """What the next frame says, without its header. It has less than 64 KiB."""
+    """The result in the next frame, without its header. It has less than 64 KiB."""
     size = int.from_bytes(source.read(2)[1:], "big")
     result = json.loads(source.read(int.from_bytes(source.read(2), "big") if size == 126 else size))["result"]
     del result["header"]

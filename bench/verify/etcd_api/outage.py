@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from typing import Any, Final
 
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.operating import grpc_health, health
 from quorate.bench.verify.etcd_api.scene import PATIENCE_S, Observations, Refused, Scene, step
 from quorate.bench.verify.etcd_api.streams import Renewals, Watches
@@ -49,7 +49,7 @@ def _status(scene: Scene) -> Any:
 
 
 def _keys_at(scene: Scene, address: str) -> Any:
-    with Connection(address, PATIENCE_S) as client:
+    with EtcdConnection(address, PATIENCE_S) as client:
         status, text, data = client.call("/etcdserverpb.KV/Range", encode("RangeRequest", scene.all))
     return [status, text] if status else scene.summary(decode("RangeResponse", data))
 

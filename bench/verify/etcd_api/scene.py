@@ -1,4 +1,4 @@
-"""What a trial works with: a connection, keys of its own, and summaries of answers that can be compared."""
+"""The tools of a trial: a connection, its own keys, and summaries of answers that can be compared."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from random import Random
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
-from quorate.bench.verify.etcd_api.client import Connection, Stream
+from quorate.bench.verify.etcd_api.client import EtcdConnection, Stream
 from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode, encode
 
 Observations = Iterator[tuple[str, Any]]
-"""What a trial sees, each with a name. The values depend neither on timing nor on the system."""
+"""A trial's named observations. The values depend neither on timing nor on the system."""
 Metadata = Mapping[str, str] | None
 PATIENCE_S: Final = 30.0
-"""The longest wait for something that a server owes, on a busy computer."""
+"""The longest wait for something that a server owes, on a busy host."""
 STEPS_MAX: Final = 128
 """Of a transaction, by etcd's default."""
 _SERVICES: Final = {
@@ -73,7 +73,7 @@ class Scene:
     """One trial at one member. Summaries count revisions from the beginning of the trial, so that a
     difference in one trial causes none in the next."""
 
-    def __init__(self, client: Connection, address: str, name: str, seed: int, *, is_short: bool) -> None:
+    def __init__(self, client: EtcdConnection, address: str, name: str, seed: int, *, is_short: bool) -> None:
         """``is_short``: :meth:`pick` takes the cheapest choice."""
         self.client: Final = client
         self.address: Final = address
@@ -86,7 +86,7 @@ class Scene:
         """The range of the trial's keys."""
         self._base: Final[int] = self.do("Range", key=self._prefix).header.revision - 1
 
-    def beside(self, client: Connection) -> Scene:
+    def beside(self, client: EtcdConnection) -> Scene:
         """The same trial on another connection. Call it before the first change."""
         return Scene(client, self.address, self._prefix.decode(), self._seed, is_short=self._is_short)
 

@@ -66,7 +66,7 @@ class Watches(_Stream):
         return self._until([self._watches[number] for number in numbers or self._watches], revision, seconds)
 
     def seen(self, numbers: Iterable[int] | None = None) -> Any:
-        """What watches have got so far. Default: all."""
+        """Summarizes the events of some watches so far. Default: all."""
         self._take()
         watches = [self._watches[number] for number in numbers or self._watches]
         return {

@@ -7,7 +7,7 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.verify.etcd_api import crowd, operating, outage, size
-from quorate.bench.verify.etcd_api.client import Connection
+from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.scene import PATIENCE_S, Observations, Refused, Scene
 from quorate.bench.verify.etcd_api.systems import System
 
@@ -22,7 +22,7 @@ BREAK: Final = "broke off"
 
 
 class Result(NamedTuple):
-    """What a trial has seen on one system."""
+    """A trial's observations on one system."""
 
     trial: str
     picked: dict[str, Any]
@@ -45,7 +45,7 @@ def run(name: str, trial: Trial, address: str, seed: int, *, is_short: bool = Fa
     picked: dict[str, Any] = {}
     seen: dict[str, Any] = {}
     try:
-        with Connection(address, PATIENCE_S) as client:
+        with EtcdConnection(address, PATIENCE_S) as client:
             client.widen()
             scene = Scene(client, address, name, seed, is_short=is_short)
             picked = scene.picked
@@ -82,7 +82,7 @@ def run_outages(system: System, seed: int) -> list[Result]:
 
 
 def mismatches(expected: Iterable[Result], got: Iterable[Result]) -> Iterator[Mismatch]:
-    """What differs. A trial that broke off is a mismatch even if it did so on both systems."""
+    """Yields the differences. A trial that broke off is a mismatch even if it did so on both systems."""
     for one, other in zip(expected, got, strict=True):
         broke_off = BREAK in one.seen or BREAK in other.seen
         for name in {**one.seen, **other.seen}:

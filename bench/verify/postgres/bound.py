@@ -132,13 +132,13 @@ class _Gauge:
                 time.sleep(SAMPLE_S)
 
     def take(self) -> Sample:
-        """The largest of each figure since the last call."""
+        """The largest value of each field since the last call."""
         samples, self._samples = self._samples, []
         return Sample(*map(max, zip(*samples, strict=True)))
 
 
 class Peak(NamedTuple):
-    """The largest figures of a phase."""
+    """The largest values of a phase."""
 
     phase: str
     sample: Sample

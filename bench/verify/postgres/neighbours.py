@@ -1,4 +1,4 @@
-"""What shares a database with Quorate: an application, a dump on a replica, and a logical subscriber."""
+"""Other users of Quorate's database: an application, a dump on a replica, and a logical subscriber."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ class Load:
         self.hung: list[str] = []
         """Calls that did not end in a healed cluster."""
         self.violations: Final[list[str]] = []
-        """What the workloads themselves found wrong."""
+        """The violations that the workloads themselves found."""
         self._random: Final = Random(seed)
         self._files: Final[list[TextIOWrapper]] = []
         began = time.monotonic_ns()

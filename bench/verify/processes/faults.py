@@ -29,7 +29,7 @@ class Surroundings:
     nursery: trio.Nursery
     """Runs tasks for the duration of a fault."""
     disks: dict[str, Disk] = field(default_factory=dict)
-    """The special disks of the nodes; empty: the computer's own disk."""
+    """The special disks of the nodes; empty: the host's own disk."""
     notes: list[str] = field(default_factory=list)
     """Observations for the report."""
 
@@ -63,7 +63,7 @@ class Fault(ABC):
     OVERHEAD_SECONDS: ClassVar[float] = 0.0
     """The approximate time to begin and end it."""
     TOUCHES: ClassVar[str] = "network"
-    """What it acts on. Two faults at a time must act on different things."""
+    """The part that it acts on. Simultaneous faults must act on different parts."""
 
     def __init__(self, surroundings: Surroundings) -> None:
         self.surroundings: Final = surroundings

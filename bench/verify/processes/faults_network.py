@@ -105,9 +105,9 @@ class OneWay(_Partition):
         others = [name for name in self.cluster.names if name != one]
         if self.random.randrange(2):
             self.cut((one, other) for other in others)
-            return f"nobody hears {one}"
+            return f"no node hears {one}"
         self.cut((other, one) for other in others)
-        return f"{one} hears nobody"
+        return f"{one} hears no node"
 
 
 @fault

@@ -24,11 +24,11 @@ _NAMESPACES: Final = Path("/run/netns")
 
 
 class CannotRun(RuntimeError):
-    """This computer cannot run the faults; the message says why."""
+    """This host cannot run the faults; the message says why."""
 
 
 def check_host() -> None:
-    """Raises :class:`CannotRun` unless this computer supports namespaces and packet filters."""
+    """Raises :class:`CannotRun` unless this host supports namespaces and packet filters."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root; run this as root")
     missing = [tool for tool in _TOOLS if shutil.which(tool) is None]

@@ -33,7 +33,7 @@ class Run:
 
     @staticmethod
     def begin(*, seed: int, minutes: float) -> Run:
-        """A new run on this computer."""
+        """A new run on this host."""
         memory_gb = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
         facts = {
             "Quorate": version("quorate"),

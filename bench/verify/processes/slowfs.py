@@ -201,7 +201,7 @@ class PassThrough(pyfuse3.Operations):
 
     async def fsync(self, fh: int, datasync: bool) -> None:
         """Delays the sync, or has it fail. Does not sync the directory underneath: only processes are killed
-        here, not the computer."""
+        here, not the host."""
         if self.sync_seconds:
             await trio.sleep(self.sync_seconds)
         if self.is_failing:

@@ -1,4 +1,4 @@
-"""The disks of nodes: the computer's own, a small one that can be filled, or one with slow syncs."""
+"""The disks of nodes: the host's own, a small one that can be filled, or one with slow syncs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FILLER: Final = ".filler"
 
 
 def has_fuse() -> bool:
-    """Whether this computer supports file systems with slow syncs."""
+    """Whether this host supports file systems with slow syncs."""
     return find_spec("pyfuse3") is not None and Path("/dev/fuse").exists()
 
 

@@ -178,7 +178,7 @@ def test_differing_machines_versions_and_failures_are_noted() -> None:
     )
     notes = compare_runs(a_run(), new).notes
     assert notes == [
-        "the machines differ: cores was 2, now 8", "quorate: version 1 before, 2 now",
+        "the hosts differ: cores was 2, now 8", "quorate: version 1 before, 2 now",
         "new: measurements of nats, lock that failed: 1",
     ]
 

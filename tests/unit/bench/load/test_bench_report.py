@@ -95,7 +95,7 @@ def test_the_page_has_the_plots_of_each_sweep(whole: str) -> None:
         for figure in ("Throughput", "Latency, p50,", "Latency, p99,"):
             assert f"{figure} over {over}" in titles
     assert {"Throughput over calls due a second", "Latency, p99, over calls due a second"} <= set(titles)
-    assert {"Distribution of latencies", "Processor time", "Memory", "gap_s"} <= set(titles)
+    assert {"Distribution of latencies", "CPU time", "Memory", "gap_s"} <= set(titles)
     assert ("Throughput over size of values", "3 nodes, 1,000 keys, 16 groups, 64 callers") in plots
     for image in re.findall(r"<img[^>]*>", whole):
         ElementTree.fromstring(svg(image))
@@ -119,7 +119,7 @@ def test_a_page_says_how_many_times_better_the_base_is_and_judges_nothing() -> N
 def test_a_page_can_be_made_of_one_measurement() -> None:
     text = page(merge([few(("quorate", 1000.0))], "quorate"))
     titles = re.findall(r"<figcaption><b>([^<]+)", text)
-    assert titles == ["ops/s", "p50 ms", "p99 ms", "Distribution of latencies", "Processor time", "Memory"]
+    assert titles == ["ops/s", "p50 ms", "p99 ms", "Distribution of latencies", "CPU time", "Memory"]
     assert "beside each other system" not in text
 
 
@@ -214,14 +214,14 @@ def test_a_page_does_not_overwrite_a_run(ran: Ran, kept: str) -> None:
 def test_runs_of_several_machines_are_shown_with_a_warning() -> None:
     other = few(("etcd", 50.0), machine=msgspec.structs.replace(MACHINE, cores=8))
     text = page(merge([few(("quorate", 100.0)), other], "quorate"))
-    assert "These runs are from different machines" in text
+    assert "These runs are from different hosts" in text
 
 
 def test_the_time_of_a_sync_does_not_make_another_machine() -> None:
     slower = msgspec.structs.replace(MACHINE, disk=MACHINE.disk.rpartition(", ")[0] + ", 999 µs a sync")
     assert slower != MACHINE and not slower.differences(MACHINE)
     text = page(merge([few(("quorate", 100.0)), few(("etcd", 50.0), machine=slower)], "quorate"))
-    assert "These runs are from different machines" not in text
+    assert "These runs are from different hosts" not in text
     other = msgspec.structs.replace(MACHINE, disk="xfs on another, 1 µs a sync")
     assert other.differences(MACHINE) == [("disk", "xfs on another", MACHINE.disk.rpartition(", ")[0])]
 
