@@ -59,7 +59,7 @@ class Kind:
     """Kinds of records. Never renumber."""
 
     ABOUT: Final = 1
-    """What the backup is of, in JSON."""
+    """The cluster and the time of the backup, in JSON."""
     GROUP: Final = 2
     """The group's number, u32, and the first row of its transfer; see
     ``shards/engine/snapshots/backups.py``."""

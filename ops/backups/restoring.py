@@ -39,7 +39,7 @@ _ROWS_PART: Final = bytes((Part.ROWS,))
 
 
 class Summary(NamedTuple):
-    """What is in a backup."""
+    """The contents of a backup, counted."""
 
     path: Path
     cluster: str
@@ -126,7 +126,7 @@ class Reading:
             raise BackupDamaged(f"{path} lacks a part of the cluster")
 
     def summary(self) -> Summary:
-        """What was read. Call it after all steps."""
+        """Sums up the backup. Call it after all steps."""
         groups = self._groups.values()
         return Summary(
             self._reader.path, self._about["cluster"], self._about["time"], len(groups) - 1,

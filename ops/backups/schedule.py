@@ -29,7 +29,7 @@ from quorate.shards.replica.system.state import Setting
 from quorate.shards.storage.store.small_file import sync_directory
 
 LOOK_S: Final = 5.0
-"""How often a node looks whether a backup is due."""
+"""How often a node checks whether a backup is due."""
 RETRY_S: Final = 600.0
 """A backup that failed is tried again after this time, or after the interval if that is shorter."""
 ERROR_CHARS_MAX: Final = 500
@@ -68,7 +68,7 @@ def _create(directory: Path) -> None:
 
 
 class ClusterNode(Protocol):
-    """What a schedule needs of its node."""
+    """The part of a node that a schedule uses."""
 
     @property
     def settings(self) -> Mapping[str, Any]:

@@ -278,7 +278,7 @@ class _Exchange:
 
 
 def _reason(error: BaseException) -> str:
-    """What went wrong, in the words of the cause if the error itself has none."""
+    """The error's text, or that of its cause if it has none."""
     return str(error) or str(error.__cause__ or type(error).__name__)
 
 

@@ -120,7 +120,7 @@ class Clusters:
                 await self._api.apply(path_to(one), one)
 
     async def _active(self, cluster: Object) -> tuple[Database | None, str]:
-        """What the active process reports of its database; None if no process answers, and why."""
+        """The active process's view of its database; None if no process answers, and why."""
         try:
             async with self.reached(cluster) as client:
                 with trio.move_on_after(ANSWER_S):

@@ -66,7 +66,7 @@ class Controller:
         """Works until cancelled."""
         async with trio.open_nursery() as nursery:
             kept: dict[tuple[str, Key], trio.Event] = {}
-            """What wakes the task of each resource."""
+            """The event that wakes the task of each resource."""
             watched: dict[str, Watched] = {}
 
             async def keep(plural: str, key: Key) -> None:
@@ -169,7 +169,7 @@ def _cluster_of(resource: Object) -> Key:
 
 
 def _reason(error: Exception) -> str:
-    """What went wrong, for the resource's author."""
+    """Describes the error for the resource's author."""
     return str(error) if isinstance(error, ApiError | Unreachable) else explain(error)[1]
 
 

@@ -63,11 +63,11 @@ def owned_by(owner: Object) -> list[Object]:
 
 
 def check_owner(found: Object, owner: Object) -> None:
-    """Raises Failure if an object belongs to something else than ``owner`` or a former resource of its name,
-    for example to a Helm release."""
-    former = GROUP, owner["kind"], owner["metadata"]["name"]
+    """Raises Failure if an object belongs to something else than ``owner`` or an earlier resource of its
+    name, for example to a Helm release."""
+    expected = GROUP, owner["kind"], owner["metadata"]["name"]
     for one in found["metadata"].get("ownerReferences", ()):
-        if (one["apiVersion"].partition("/")[0], one["kind"], one["name"]) == former:
+        if (one["apiVersion"].partition("/")[0], one["kind"], one["name"]) == expected:
             return
     kind, name = found["kind"], found["metadata"]["name"]
     by = found["metadata"].get("labels", {}).get("app.kubernetes.io/managed-by", "another program")

@@ -1,4 +1,4 @@
-"""What the controller refuses and reports for a cluster whose data is in a database.
+"""The controller's checks and status fields for a cluster whose data is in a database.
 
 The resource's definition refuses the same mistakes. The controller checks them again, since a resource can be
 deleted and created anew while its volumes stay.
@@ -72,7 +72,7 @@ def roles(database: Database | None) -> Object:
 
 
 def fault(database: Database, name: str, replicas: int) -> Condition | None:
-    """What is wrong although all pods are ready. The text of the database's errors stays in the pods' logs,
+    """Finds a fault although all pods are ready. The text of the database's errors stays in the pods' logs,
     since it has parts of the URL."""
     active = database["name"]
     if database["lost_writes"]:

@@ -1,4 +1,4 @@
-"""What a controller reports of a resource: its status, with conditions."""
+"""The status of a resource, with its conditions."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ class Outcome(NamedTuple):
 
 def status_of(resource: Object, outcome: Outcome) -> Object:
     """The resource's new status. A condition keeps its time as long as it holds or not."""
-    former = resource.get("status") or {}
+    previous = resource.get("status") or {}
     times = {
         (one.get("type"), one.get("status")): one["lastTransitionTime"]
-        for one in former.get("conditions") or () if one.get("lastTransitionTime")
+        for one in previous.get("conditions") or () if one.get("lastTransitionTime")
     }
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     generation = resource["metadata"]["generation"]
@@ -49,4 +49,4 @@ def status_of(resource: Object, outcome: Outcome) -> Object:
             "type": one.type, "status": status, "reason": one.reason, "message": one.message,
             "observedGeneration": generation, "lastTransitionTime": times.get((one.type, status), now),
         })
-    return {**former, **outcome.fields, "observedGeneration": generation, "conditions": conditions}
+    return {**previous, **outcome.fields, "observedGeneration": generation, "conditions": conditions}

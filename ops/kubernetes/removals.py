@@ -39,12 +39,12 @@ class Removals:
         self._api: Final = api
         self._reached: Final = reached
         self._locks: Final[dict[tuple[str, str], trio.Lock]] = defaultdict(trio.Lock)
-        """For each cluster: a resource may be created anew while its former primitive is deleted."""
+        """For each cluster: a resource may be created anew while its previous primitive is deleted."""
 
     async def settle(self, cluster: Object, resource: Object) -> None:
         """Records whether the primitive is to be deleted with its resource. Call this before the primitive is
-        created, because it first deletes the primitive of a former resource of this name. Raises Failure and
-        QuorateError."""
+        created, because it first deletes the primitive of an earlier resource of this name. Raises Failure
+        and QuorateError."""
         async with self._locks[key_of(cluster)]:
             name, uid = resource["metadata"]["name"], resource["metadata"]["uid"]
             recorded = (await self._recorded(cluster)).get(name)

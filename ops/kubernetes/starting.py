@@ -1,6 +1,6 @@
-"""Starts the node of a pod: it founds the cluster with others, joins it, or goes on with what it has.
+"""Starts the node of a pod: it bootstraps the cluster with others, joins it, or restarts from its volume.
 
-The first pods found the cluster; a config map then records that there is one. From then on, a pod with an
+The first pods bootstrap the cluster; a config map then records that there is one. From then on, a pod with an
 empty volume joins. So a lost volume never leads to a second cluster.
 """
 
@@ -45,7 +45,7 @@ class Volume(NamedTuple):
     store_id: bytes = b""
     """Empty if there is no store yet."""
     founders: tuple[str, ...] = ()
-    """The names of the nodes that founded the cluster together with this one."""
+    """The names of the cluster's initial members, if this node is one of them."""
     has_joined: bool = False
     """Whether the node joined its cluster, or was restored from a backup."""
     is_removed: bool = False
@@ -74,7 +74,7 @@ def read_volume(data: Path) -> Volume:
 
 
 class Scale(NamedTuple):
-    """What Kubernetes wants of the stateful set."""
+    """The stateful set and its config map, as the API server has them."""
 
     replicas: int
     founded: bool
@@ -96,7 +96,7 @@ class Start:
         self._peer_port: Final = parse_address(options.peer or "", "peer").port
 
     async def options(self, backup: Path | None) -> dict[str, Any]:
-        """The settings that place the node in its cluster: the other founders, or the members that it joins.
+        """The settings that place the node in its cluster: the initial members, or those that it joins.
         An empty volume is filled from ``backup`` if there is no cluster yet. Raises Failure."""
         place = self._place
         given: dict[str, Any] = {
@@ -132,7 +132,7 @@ class Start:
             return {**given, **await self._place_in_cluster(volume, backup)}
 
     async def _place_in_cluster(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
-        """The other founders for a node without a cluster, or the members that it joins; nothing if it was
+        """The initial members for a node without a cluster, or the members that it joins; nothing if it was
         restored. Raises Failure."""
         place = self._place
         scale = await self._scale()
@@ -203,7 +203,7 @@ class Start:
             await trio.sleep(PAUSE_S)
 
     async def _replace_lost(self, volume: Volume, count: int) -> None:
-        """Gives this node the place of a former one. If the cluster has a node of this name with another
+        """Gives this node the place of a lost one. If the cluster has a node of this name with another
         store, that store was on a volume that is lost."""
         options, place = self._options, self._place
         tls = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
@@ -211,13 +211,13 @@ class Start:
 
         async def replace(client: Client) -> bool:
             shard_map = await client.shard_map()
-            former = next((one for one in shard_map.nodes.values() if one.name == place.name), None)
-            if former is not None and former.store_id != volume.store_id:
-                await administer(client, "member-replace", former.id, 0)
+            previous = next((one for one in shard_map.nodes.values() if one.name == place.name), None)
+            if previous is not None and previous.store_id != volume.store_id:
+                await administer(client, "member-replace", previous.id, 0)
                 notice(f"the volume of {place.name} is empty: it takes the place of the node that was there")
             return True
 
-        await insist(addresses, tls, f"{place.name} cannot take its former place yet", replace)
+        await insist(addresses, tls, f"{place.name} cannot take its previous place yet", replace)
 
 
 async def run(start: Start, options: Options, backup: Path | None) -> int:

@@ -79,7 +79,7 @@ class Administrator:
     async def _ask_each_group(self, operation: str, arguments: list[Any]) -> list[tuple[int, Any]]:
         """Asks the leader of each group. Returns its answer or its error, ordered by group. A node accepts
         fewer requests at once than it has groups, so groups of an overloaded node are asked again until the
-        caller's time limit. Raises :class:`PermissionDenied`."""
+        caller's timeout. Raises :class:`PermissionDenied`."""
         driver, core = self._driver, self._driver.core
         await driver.outcome(core.catalog.map(driver.begin()))
         shard_map = core.shard_map

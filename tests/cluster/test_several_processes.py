@@ -225,7 +225,7 @@ def test_status_names_the_remedy_for_a_lost_process_beside_a_single_one(tmp_path
         assert computers.running[3].end() == 0
         shutil.rmtree(tmp_path / "n3" / "+2")
         computers.start(3, 1).wait_until_ready()
-        wait_until(lambda: "3 of 3 computers and 5 of 6 nodes up" in computers.run("status").stdout)
+        wait_until(lambda: "3 of 3 hosts and 5 of 6 nodes up" in computers.run("status").stdout)
         assert "`quorate member replace n3+2`" in computers.run("status").stdout
         assert computers.run("member", "replace", "n3+2").returncode == 0
         computers.wait_for({**even([1, 2], 2), **even([3], 1)})
@@ -235,7 +235,7 @@ def test_status_names_the_remedy_for_a_lost_process_beside_a_single_one(tmp_path
 def test_a_cluster_outlasts_each_whole_computer_and_replaces_and_removes_one(tmp_path):
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))
-        assert "3 of 3 computers and 6 of 6 nodes up" in computers.run("status").stdout
+        assert "3 of 3 hosts and 6 of 6 nodes up" in computers.run("status").stdout
         for number in (1, 2):
             computers.kill(number)
             assert computers.add_to_all() == number

@@ -25,8 +25,8 @@ app.command(leader_zone)
 async def upgrade(*, common: CommonOptions = DEFAULTS) -> int:
     """Switch on the features of this release, once all nodes run it.
 
-    After that, no node can go back to the former release. Exit code 1: a node is down, or still runs the
-    former release. Then nothing has changed.
+    After that, no node can go back to the previous release. Exit code 1: a node is down, or still runs the
+    previous release. Then nothing has changed.
     """
     async with changing(common) as client:
         answer = await administer(client, "upgrade", LEVEL)

@@ -25,7 +25,7 @@ _COLUMNS: Final = (Column("calls_s", show_rate, "calls/s"), "what", Column("name
 async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) -> int:
     """Show which primitives, keys and clients the cluster has the most work with.
 
-    The figures are estimates from samples, for the last 10 to 20 seconds.
+    The rates are estimates from samples, for the last 10 to 20 seconds.
 
     Parameters
     ----------

@@ -25,7 +25,7 @@ class Change:
 
     def __init__(self) -> None:
         self.unfinished = ""
-        """What the command says if it ends before the change; set once the cluster has accepted it."""
+        """The message for a command that ends before the change. Set once the cluster has accepted it."""
 
 
 @asynccontextmanager

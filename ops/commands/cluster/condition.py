@@ -26,8 +26,8 @@ NAME_SHOWN: Final = 32
 """Characters of a name in a line."""
 CLAIMS_SHOWN: Final = 3
 """Sessions in a cell of a table."""
-COMPUTERS_MIN: Final = 3
-"""A group on so many computers can spare one."""
+HOSTS_MIN: Final = 3
+"""A group on this many hosts can lose one."""
 _TITLES: Final = {
     "bad": "Some calls are blocked or failing", "warning": "The cluster is up, but needs attention",
     "info": "The cluster is healthy", "good": "The cluster is healthy",
@@ -165,16 +165,16 @@ class Condition:
 
 
 def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
-    """The groups on so few computers that they need each of them."""
-    computers = {node["node"]: computer_of(node["name"]) for node in nodes}
+    """The groups that have too few hosts to lose one."""
+    hosts = {node["node"]: computer_of(node["name"]) for node in nodes}
     return [
         group for group, its in sorted(replicas.items())
-        if len({computers.get(node) for node in its}) < COMPUTERS_MIN
+        if len({hosts.get(node) for node in its}) < HOSTS_MIN
     ]
 
 
 def _as_answer(status: NodeStatus) -> NodeObservation:
-    """What a status tells of a node that did not answer through another. A snapshot may fill their link."""
+    """Stands in for the ``observe`` of a node that was asked directly. A snapshot may fill its link."""
     receiving = [
         one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])
     ]
@@ -198,7 +198,7 @@ def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list
 
 
 def who(claim: Row) -> str:
-    """What a session's client calls itself, or its host."""
+    """The name of a session's client, or else its host."""
     return claim.get("name") or claim.get("host") or "disconnected"
 
 
@@ -213,19 +213,19 @@ def running(status: JudgedStatus) -> list[Node]:
 
 
 def word(status: Verdict) -> str:
-    """Is it healthy? In a word or two."""
+    """The verdict in a word or two."""
     return _WORDS[_worst(status)]
 
 
 def title(status: JudgedStatus) -> str:
-    """The same in a sentence, for a status."""
+    """The verdict in a sentence."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = running(status), groups - len(status["led"]["leaderless"])
     members = f"{len(up)} of {len(nodes)} nodes up"
-    computers = {computer_of(node["name"]) for node in nodes}
-    if len(computers) < len(nodes):
+    hosts = {computer_of(node["name"]) for node in nodes}
+    if len(hosts) < len(nodes):
         present = {computer_of(node["name"]) for node in up}
-        members = f"{len(present)} of {len(computers)} computers and {members}"
+        members = f"{len(present)} of {len(hosts)} hosts and {members}"
     if "database" in status:
         name, count = status["database"]["name"], status["database"]["standbys"]
         members = f"{printable(name)} is active, {count or 'no'} standby{'s' if count > 1 else ''} ready"
@@ -238,7 +238,7 @@ def reasons(status: Verdict) -> list[str]:
 
 
 def waiting_line(row: Contention) -> str:
-    """Who waits for whom, in a line."""
+    """The holders and the waiting sessions, in a line."""
     key = "" if row["key"] is None else f", key {_short(row['key'])}"
     name = _short(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
     return (

@@ -31,21 +31,21 @@ async def node(
 ) -> int:
     """Run the node of a stateful set's pod until interrupted.
 
-    The first pods found the cluster, later ones join it. A pod whose volume was lost takes its former place
-    again.
+    The first pods bootstrap the cluster, and later ones join it. A pod whose volume was lost takes its
+    previous place again.
 
     Parameters
     ----------
     hosts
         Host name of each pod, as in {pod}.quorate-nodes.
     founders
-        How many pods found the cluster.
+        How many pods bootstrap the cluster.
     config
         The node's settings, without name, data, cluster and join.
     data
         Directory for its data, in the pod's volume.
     zone
-        The zone of the pod's computer. Each group's replicas are spread over the zones.
+        The zone of the pod's host. Each group's replicas are spread over the zones.
     restore
         Backup to begin with, if there is no cluster yet. It needs --founders 1.
     pod

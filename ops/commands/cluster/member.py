@@ -77,7 +77,7 @@ async def add(
     name
         The new node's name. Default: n and the next number.
     host
-        Host name or IP address of its computer. Default: this one, if the whole cluster runs on it.
+        Name or IP address of its host. Default: this host, if the whole cluster runs on it.
     """
     if name is not None:
         check_node_name(name)
@@ -113,7 +113,7 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
     client, peer = taken[0].port, taken[len(taken) // 2].port
     is_local = Address(host, client).loopback
     used = {one.port for one in taken if one.host == host or (one.loopback and is_local)}
-    if used:  # Nodes on one computer need ports of their own.
+    if used:  # Nodes on one host need ports of their own.
         client, peer = max(used) + 1, max(used) + 2
     while True:
         if max(client, peer) > _PORT_MAX:
@@ -125,7 +125,7 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
 
 
 def _is_free(address: Address) -> bool:
-    """Whether a node could listen there, as far as this computer can tell."""
+    """Whether a node could listen there, as far as this host can tell."""
     number = IPv4Address("127.0.0.1") if address.host == "localhost" else numeric_address(address.host)
     if number is None:
         return True
@@ -134,18 +134,18 @@ def _is_free(address: Address) -> bool:
         try:
             probe.bind((str(number), address.port))
         except OSError as error:
-            return error.errno != errno.EADDRINUSE  # Otherwise it is the address of another computer.
+            return error.errno != errno.EADDRINUSE  # Otherwise it is the address of another host.
     return True
 
 
 def _certificate(own: Tls, name: str, host: str) -> list[str]:
     """The flags with the certificate of a new node. Says how to create it if it is not beside the CA's, or if
-    the node is for another computer."""
+    the node is for another host."""
     folder = Path(own.ca or "certs/ca.crt").parent
     made = f"`quorate cert node {name} --host {host} --dir {shlex.quote(str(folder))}`"
     if not Address(host, 0).loopback:
         folder = Path()
-        notice(f"{made} creates its certificate; copy {name}.crt, {name}.key and ca.crt to its computer")
+        notice(f"{made} creates its certificate; copy {name}.crt, {name}.key and ca.crt to its host")
     elif not (folder / f"{name}.crt").exists():
         notice(f"create its certificate first: {made}")
     ca = folder / Path(own.ca or "ca.crt").name
@@ -166,7 +166,7 @@ def _joining(common: CommonOptions, nodes: Sequence[ClusterMember], name: str, c
         only = nodes[0]["name"]
         raise Failure(f"{only} does not listen for other nodes: start it again with --peer HOST:PORT")
     if not Address(host, 0).loopback and any(one.loopback for one in reached):
-        notice(f"other computers cannot reach {', '.join(members)}: first give those nodes another --peer")
+        notice(f"other hosts cannot reach {', '.join(members)}: first give those nodes another --peer")
     join = ",".join(members)
     words = [
         "quorate", "serve", "--name", name, "--data", f"./{name}", "--listen", client, "--peer", peer,
@@ -219,7 +219,7 @@ async def replace(
     old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, accept_loss: Flag = False,
     common: CommonOptions = DEFAULTS,
 ) -> int:
-    """Give the place of a node whose disk or computer is lost to another one.
+    """Give the place of a node whose disk or host is lost to another one.
 
     Without NEW, print the command that starts the node again, with an empty directory. It may have the same
     name. The command refuses while a group of the node has no majority. Exit code 3: there is no such node.
@@ -253,10 +253,10 @@ async def replace(
                 "are lost for good, see `quorate recover --help`"
             )
         if successor is None and (directory := suffix_of(found["name"])):
-            computer = computer_of(found["name"])
+            first = computer_of(found["name"])
             notice(
-                f"move {directory} out of the data directory of {computer}, if it is still there; the "
-                f"process then joins anew, unless {computer} now has fewer --processes"
+                f"move {directory} out of the data directory of {first}, if it is still there; the "
+                f"process then joins anew, unless {first} now has fewer --processes"
             )
             return await write_result(common.write, Answer(answer))
         if successor is None:
@@ -278,7 +278,7 @@ async def replace(
 async def spare_after(duration: Seconds | None = None, /, *, common: CommonOptions = DEFAULTS) -> int:
     """Set how long a node must be away before a spare takes its place, or print it without DURATION.
 
-    Choose more than the restart of a computer takes. The default is 5m.
+    Choose more time than a host needs to restart. The default is 5m.
 
     Parameters
     ----------
@@ -307,7 +307,7 @@ def _warn(cluster: Cluster, leaving: int, arriving: int = 0) -> None:
     """Warns on standard error if the cluster survives fewer failures without a node."""
     nodes = [node for node in cluster["nodes"] if computer_of(node["name"]) == node["name"]]
     if all(node["node"] != leaving for node in nodes):
-        return  # Its computer stays.
+        return  # Its host stays.
     keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
     staying = [node["name"] for node in nodes if node["node"] in (keeping | {arriving}) - {leaving}]
     before, after = ((min(cluster["replicas"], count) - 1) // 2 for count in (len(keeping), len(staying)))

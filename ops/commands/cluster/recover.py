@@ -39,7 +39,7 @@ from quorate.shards.storage.store.set_aside import set_first_aside, set_further_
 
 _PAUSE_S: Final = 0.01
 _ROOM_BYTES: Final = 32 << 20
-"""What the store may need besides copies. It cannot end its work on a full disk."""
+"""Disk space that the store may need besides the copies. It cannot finish on a full disk."""
 _COLUMNS: Final = (
     "group", Column("slots"), Column("replica"), Column("term"), Column("last", title="last entry"),
     Column("node", title="on"),
@@ -71,14 +71,14 @@ def recover(
     With --database: accept that a database has lost writes, after a restore or a failover. Processes that
     wait for this may keep running.
 
-    Revisions and fencing tokens go on above all former ones. Programs that were connected lose their
+    Revisions and fencing tokens continue above all earlier ones. Programs that were connected lose their
     sessions and go on.
 
     Parameters
     ----------
     directory
         The node's data directory. It becomes that of the whole cluster, and takes over what the other
-        processes of its computer have. A damaged store in it is set aside, also the first one.
+        processes of its host have. A damaged store in it is set aside, also the first one.
     also
         The data directory of another survivor, or a copy of it. The node takes over what it lacks itself. May
         be repeated. Name all that there are: a node has no replica of some groups, and lags in others.

@@ -104,8 +104,8 @@ def restore(
     """Create a new cluster with everything in a backup: in its first node's directory, or in a database.
 
     Start the node with `quorate serve`, and let other nodes join it. All sessions have ended, so locks are
-    free. Revisions and fencing tokens go on above all former ones. Users, roles and tokens are those of the
-    backup: tokens that were revoked later are valid again.
+    free. Revisions and fencing tokens continue above all earlier ones. Users, roles and tokens are those of
+    the backup: tokens that were revoked later are valid again.
 
     Parameters
     ----------
@@ -161,7 +161,7 @@ def restore(
             f"{restored.tokens} tokens are valid as they were at {moment(summary.time)}: those revoked "
             "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
             "not be valid with `quorate token revoke`; if you have no valid token, "
-            f"`quorate access recover {data or 'DIR'}` on the node's computer makes one"
+            f"`quorate access recover {data or 'DIR'}` on the node's host makes one"
         )
     return 0
 

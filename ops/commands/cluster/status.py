@@ -117,7 +117,7 @@ async def status(
 
 
 async def _with_hashes(look: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
-    """The status with hashes. If they do not arrive within the time limit, a status without them that was
+    """The status with hashes. If they do not arrive before the timeout, a status without them that was
     taken shortly before: it may show why."""
     limit = trio.current_effective_deadline() - _SPARE_S
     found: list[FullStatus] = []
@@ -164,7 +164,7 @@ def check_leaders(status: FullStatus) -> None:
 
 
 def check_replicas(status: FullStatus) -> None:
-    """Raises Failure unless every group is as safe from the stop of a computer as the cluster can make it."""
+    """Raises Failure unless every group is as safe from the loss of a host as the cluster can make it."""
     if "database" in status and not status["database"]["standbys"]:
         raise Failure("no standby could take over at once: start one, or let it catch up", UNAVAILABLE)
     if "led" not in status:

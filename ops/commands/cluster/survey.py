@@ -56,7 +56,7 @@ class Survey:
         self._answers: Mapping[int, NodeStatus] = {}
 
     async def again(self, nodes: Iterable[Node]) -> Mapping[int, NodeStatus]:
-        """What these nodes have answered last, if they did at the last survey."""
+        """The statuses of these nodes from the last survey, without asking them again."""
         wanted = {node["node"] for node in nodes}
         return {node: status for node, status in self._answers.items() if node in wanted}
 

@@ -34,7 +34,7 @@ async def top(
 
     The page is refreshed until interrupted. A small terminal shows the busiest groups and fewer columns.
     "entries/s" counts committed log entries, and "calls/s" the calls that a node has served. "behind" is how
-    many entries the slowest replica still has to apply. "cpu" is the node's share of one processor since the
+    many entries the slowest replica still has to apply. "cpu" is the node's share of one CPU since the
     last refresh. -w jsonl prints one object for each refresh.
 
     Parameters

@@ -82,7 +82,7 @@ def printed(shown: Page) -> str:
 
 
 def fitted(console: Console, shown: Page) -> RenderableType:
-    """What fits into the terminal."""
+    """The part of the page that fits into the terminal."""
     from rich.console import Group
 
     return Group(*_parts(console, shown, console.height))

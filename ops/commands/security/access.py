@@ -64,7 +64,7 @@ async def off(*, common: CommonOptions = DEFAULTS) -> int:
 
 @app.command
 def recover(directory: Directory, /) -> int:
-    """Make an administrator's token on a node's computer, if nobody can get in any more.
+    """Make an administrator's token on a node's host, if all administrators are locked out.
 
     Run it as the user of the node, or as root. It needs no connection: the node finds the token in its data
     directory within a second, or when it starts, and then tells the cluster. Revoke it when it has served.

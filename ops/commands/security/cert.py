@@ -31,7 +31,7 @@ def ca(
     """Create a CA, which signs the certificates of nodes and clients.
 
     Nodes and clients need its ca.crt, and clients of etcd its ca-certificates-only.pem. Keep ca.key to
-    yourself: whoever has it can become a node.
+    yourself: anyone who has it can add a node.
 
     Parameters
     ----------
@@ -87,7 +87,7 @@ def client(
     Parameters
     ----------
     name
-        Who uses it: a person or a program.
+        The person or program that uses it.
     directory
         Directory with the CA, and for NAME.crt and NAME.key.
     days

@@ -63,7 +63,7 @@ async def set_(
     name
         Only for the primitive of this name.
     together
-        Only for primitives that lie together under this key; --prefix and --name choose among them.
+        Only for primitives that are co-located under this key; --prefix and --name choose among them.
     """
     key = "" if together is None else together + SEPARATOR
     arguments = [namespace, type or "", key + (name or prefix or ""), name is None]

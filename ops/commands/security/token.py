@@ -1,4 +1,4 @@
-"""``quorate token``: texts by which clients show whose they are."""
+"""``quorate token``: the secrets with which clients authenticate."""
 
 from __future__ import annotations
 

@@ -184,7 +184,7 @@ def _spreading(asked: Sequence[Subject], wanted: Sequence[Shape], *, are_named: 
 
 
 def _machine(data: Path | None) -> MachineInfo:
-    """Describes this computer, with the disk that holds the clusters' data."""
+    """Describes this host, with the disk that holds the clusters' data."""
     if data is not None and not data.is_dir():
         raise UsageError(printable(f"--data {data}: there is no such directory"))
     directory = data or Path(tempfile.gettempdir())

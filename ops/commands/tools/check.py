@@ -16,9 +16,9 @@ from quorate.ops.cli.output import Format, Row, check_writable, write_answer, wr
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.tables import printable
 
-app: Final = App("check", help="Check a computer, a stopped node's data, or a recorded history.")
+app: Final = App("check", help="Check a host, a stopped node's data, or a recorded history.")
 app.command(
-    ".tools.check_machine:perf", name="perf", help="Check whether this computer or a database is fit."
+    ".tools.check_machine:perf", name="perf", help="Check whether this host or a database is fit."
 )
 app.command(".tools.check_machine:data", name="data", help="Verify the checksums of a stopped node's data.")
 
@@ -46,7 +46,7 @@ def history(
     html
         Write an HTML page to this file that shows the calls around a violation.
     seconds
-        Time limit for the whole check.
+        Timeout for the whole check.
     memory_mb
         Memory limit for each object or key, in MiB.
     write

@@ -1,4 +1,4 @@
-"""``quorate check perf`` checks a computer or a database, ``check data`` the data of a stopped node."""
+"""``quorate check perf`` checks a host or a database, ``check data`` the data of a stopped node."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ def perf(
     directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *, groups: Positive | None = None,
     database: DatabaseUrl | None = None, takeover: Seconds | None = None, write: Written = "table",
 ) -> int:
-    """Check whether this computer is fit for a node, or a database for a cluster.
+    """Check whether this host is fit for a node, or a database for a cluster.
 
-    Without --database: disk, processors, Python, clock, limits, memory. With --database: round trips,
+    Without --database: disk, CPUs, Python, clock, limits, memory. With --database: round trips,
     commits, durability and replication. The commits go to a scratch schema, which the command drops.
 
-    It takes about four seconds. Run it while the computer or the database does its usual work. Exit code 0:
+    It takes about four seconds. Run it while the host or the database does its usual work. Exit code 0:
     fit, perhaps with weak points. 1: not fit.
 
     Parameters
@@ -43,7 +43,7 @@ def perf(
     groups
         Number of groups that the node will have. Default: 16.
     database
-        Check this PostgreSQL database instead of the computer.
+        Check this PostgreSQL database instead of the host.
     takeover
         The --takeover that the processes on the database will have. Default: 2s.
     write
@@ -54,17 +54,17 @@ def perf(
             raise UsageError("--takeover needs --database")
         if directory is not None and ":/" in str(directory) and not directory.exists():
             raise UsageError("DIR looks like a URL: name a database with --database URL")
-        findings = _of_computer(directory or Path(), groups or GROUPS_DEFAULT)
-        return _report(findings, "this computer is not fit for a node", write)
+        findings = _of_host(directory or Path(), groups or GROUPS_DEFAULT)
+        return _report(findings, "this host is not fit for a node", write)
     if directory is not None or groups is not None:
-        raise UsageError("DIR and --groups are for a check of this computer: leave them out with --database")
+        raise UsageError("DIR and --groups are for a check of this host: leave them out with --database")
     if takeover is not None and takeover < TAKEOVER_MIN_S:
         raise UsageError(f"--takeover {takeover:g}s: expected at least {TAKEOVER_MIN_S:g}s")
     findings = _of_database(database, takeover or TAKEOVER_S)
     return _report(findings, "this database is not fit for a cluster", write)
 
 
-def _of_computer(directory: Path, groups: int) -> Sequence[Finding]:
+def _of_host(directory: Path, groups: int) -> Sequence[Finding]:
     if not directory.is_dir():
         raise Failure(f"{directory} is not a directory; name one on the disk for the data", USAGE)
     if not os.access(directory, os.W_OK):

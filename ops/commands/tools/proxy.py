@@ -30,7 +30,7 @@ def proxy(
     tls_cert: GivenFileName | None = None, tls_key: GivenFileName | None = None,
     token_file: GivenFile | None = None, log_level: logs.Level | None = None,
 ) -> None:
-    """Serve all primitives over gRPC, to programs on this computer.
+    """Serve all primitives over gRPC, to programs on this host.
 
     Prints "ready: ADDRESS" when it listens, even if the cluster is down. Callers show a secret, and act with
     the proxy's certificate and token. After TERM it serves on until no session is left. A second TERM stops

@@ -28,7 +28,7 @@ NODE_S: Final = 5.0
 _README: Final = """\
 nodes/NAME/status.json   the cluster and its groups, as the node sees them
 nodes/NAME/report.json   its settings, limits, disk space and counts
-nodes/NAME/metrics.txt   its metrics, if it has a port for operators (--admin)
+nodes/NAME/metrics.txt   its metrics, if it has an admin endpoint (--admin)
 problems.json            nodes that did not answer, and why
 version.json             the release that made this archive, and what it runs on
 

@@ -22,7 +22,7 @@ def show_version(*, write: Written = "table") -> None:
     """Print the installed version, whether its core is compiled, and what it runs on.
 
     `python_build` is `not optimized` for a Python that was built without `--enable-optimizations`. Nodes and
-    clients need 10 to 20 % more processor time on it.
+    clients need 10 to 20 % more CPU time on it.
 
     Parameters
     ----------

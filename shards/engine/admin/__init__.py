@@ -1,4 +1,4 @@
-"""Operators' requests.
+"""Admin requests. ``router/wire/status.py`` and ``answers.py`` declare the types of their answers.
 
 - ``admin.py``: takes them, and finds the node and the part that serve each. Start reading here.
 - ``pending_requests.py``: those that wait for something, and the replies
@@ -6,5 +6,5 @@
 - ``cluster_admin.py``, ``user_admin.py``: changes of the cluster's state, and of users, roles and tokens
 - ``status.py``, ``observing.py``: what the status and the dashboard show
 - ``audited_requests.py``: records them in the audit log
-- ``outcome.py``: what a change comes to
+- ``outcome.py``: answers with their records, and refusals
 """

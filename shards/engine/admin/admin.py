@@ -1,9 +1,25 @@
 """Takes administrators' requests, and finds the node and the part that serve each.
 
-An ADMIN frame names an operation and its arguments, and any node takes it. A request about a group is
-forwarded to the group's leader, and fails after ``WAIT_MS``. The leader reads its state, and decides by it,
-after a ReadIndex round: a new leader has yet to apply entries of former ones, and a former one may not know
-that it has been replaced.
+An ADMIN frame names an operation and its arguments, and any node accepts it. The table in which the operation
+is listed decides where it runs:
+
+- ``Observation.of_this_node``: here, at once.
+- ``Observation.of_nodes``: at the node that the first argument names.
+- ``GroupAdministration.operations`` and ``Observation.of_groups``: at the leader of the group that the first
+  argument names.
+- ``ClusterAdministration.operations``: at the leader of group 0.
+
+For example, ``quorate pause`` reaches n2 while n1 leads group 0. n2 checks the caller's rights and forwards
+the request. n1 waits for a ReadIndex round, checks the request against the cluster's state, logs a record,
+and replies once it has applied that. n2 passes the reply on. A request is forwarded over one hop only: a node
+that does not lead refuses it, and n2 tries the next candidate.
+
+The ReadIndex round is necessary because a new leader has yet to apply its predecessors' entries, and a
+deposed leader may not know that it has been replaced. Either would decide by stale state.
+
+A request fails after ``WAIT_MS`` without a reply. The client may then retry it only if it changes nothing. So
+list a new read-only operation in ``audited_requests.READING``. Otherwise its timeout counts as an unknown
+outcome, and the audit log records every call.
 """
 
 from __future__ import annotations
@@ -67,7 +83,7 @@ class Administration:
         self._taken = 0
         """Requests since the last tick."""
 
-    # --- What arrives -------------------------------------------------------------------------------
+    # --- Input --------------------------------------------------------------------------------------
 
     def frame(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
         """Handles a client's request. Raises ProtocolError."""
@@ -180,6 +196,7 @@ class Administration:
     def _for_group(self, origin: Origin, caller: Caller, operation: str, arguments: list[Any]) -> None:
         """Runs a request if this node leads its group, or forwards it."""
         if operation in self._of_cluster.access.operations:
+            # Only this node knows the caller, and the leader must keep an administrator from a lockout.
             arguments = [SYSTEM_GROUP, caller.user, caller.token, *arguments]
         elif operation in self._of_cluster.operations:
             arguments = [SYSTEM_GROUP, *arguments]
@@ -242,6 +259,7 @@ class Administration:
         value = encode_value(outcome.value)
         number = self._under_way.wait(self._now_ms, origin, value, changes=len(outcome.records))
         *others, last = outcome.records
+        # The log keeps their order, so the answer to the last record stands for all.
         for record in others:
             self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, record)
         self._send_request(NodePart.ADMIN, number, SYSTEM_GROUP, last)

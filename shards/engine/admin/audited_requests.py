@@ -14,7 +14,7 @@ READING: Final = frozenset((
     "backup", "busiest", "observe", "clients", "contended", "claims", "held", "name", "use", "quotas",
     "view",
 ))
-"""Operations that change nothing."""
+"""Operations that change nothing. A client may retry them after a timeout."""
 OPERATION_CHARS_MAX: Final = 40
 _USER_AT: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}
 """Which argument names a user."""

@@ -102,7 +102,7 @@ class ClusterAdministration:
             raise Refusal(DATABASE_REFUSALS[operation])
         if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
             raise Refusal(
-                "the cluster has features of the former release only: run `quorate cluster upgrade`"
+                "the cluster has features of the previous release only: run `quorate cluster upgrade`"
             )
         return self.operations[operation](cluster, arguments)
 
@@ -232,7 +232,7 @@ class ClusterAdministration:
         return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
-        """Raises Refusal if the cluster cannot do without the nodes of a computer."""
+        """Raises Refusal if the cluster cannot do without the nodes of a host."""
         nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
         others = [
@@ -339,9 +339,9 @@ class ClusterAdministration:
         """``[namespace, keys]``: limits the keys of a namespace; 0: removes all its limits."""
         check_types(arguments, [str, int])
         namespace, keys = arguments
-        former = _limits(cluster, namespace, [keys])
-        value = {"namespace": namespace, "keys": keys, "former": former.get(Kind.KEYS), "limits": former}
-        limits = former | {Kind.KEYS: keys} if keys else {}
+        before = _limits(cluster, namespace, [keys])
+        value = {"namespace": namespace, "keys": keys, "former": before.get(Kind.KEYS), "limits": before}
+        limits = before | {Kind.KEYS: keys} if keys else {}
         return Outcome(value, quota_records(cluster.settings, namespace, limits))
 
     def _set_limits(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
@@ -350,12 +350,12 @@ class ClusterAdministration:
         check_types(arguments, [str, *([str, int] * max(1, len(arguments) // 2))])
         namespace, *pairs = arguments
         changed = dict(zip(pairs[::2], pairs[1::2], strict=True))
-        former = _limits(cluster, namespace, changed.values())
+        before = _limits(cluster, namespace, changed.values())
         for kind in changed:
             if kind not in KINDS:
                 raise Refusal(f"there is no limit of {kind!r}: expected one of {', '.join(KINDS)}")
-        limits = {kind: limit for kind, limit in (former | changed).items() if limit}
-        value = {"namespace": namespace, "limits": limits, "former": former}
+        limits = {kind: limit for kind, limit in (before | changed).items() if limit}
+        value = {"namespace": namespace, "limits": limits, "former": before}
         return Outcome(value, quota_records(cluster.settings, namespace, limits))
 
     def _quotas(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
@@ -400,7 +400,7 @@ class ClusterAdministration:
         check_types(arguments, [int] * max(2, len(arguments)))
         _check_running(cluster)
         target, *named = arguments
-        # Whoever repeats an interrupted command may name groups that are gone by now.
+        # A repeated command may name groups that its first attempt has removed by now.
         groups = [group for group in named if not SYSTEM_GROUP < group < cluster.next_group
                   or group in cluster.placements]
         for group in groups if target < 0 else [target, *groups]:

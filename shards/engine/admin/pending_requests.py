@@ -29,13 +29,14 @@ NAME_CHARS_SHOWN: Final = 40
 TEXT_CHARS_MAX: Final = 1000
 """Length of the text in a reply from another node."""
 REFUSED: Final = "this node does not lead the group"
+"""Never change this text: by it, the forwarding node knows that it may try the next one."""
 UNANSWERED: Final = "the group's leader did not answer"
 UNKNOWN: Final = "the group's leader did not answer in time; the change may or may not have taken effect"
 PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
 """A larger answer goes to another node in pieces, under the negative of its request's number. The reply
 ``IN_PIECES`` follows, with the answer's size. An older node ignores the pieces, and passes on that error."""
 IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
-_ITSELF: Final = -1
+_OWN_CONNECTION: Final = -1
 """The connection of requests by this node itself."""
 
 Value = Mapping[str, object] | Sequence[object] | bool
@@ -87,18 +88,18 @@ class UnderWay:
         self._alarm: Final = alarm
         self._audited: Final = audited
         self._own: dict[int, Callable[[int, bytes], object]] = {}
-        """What takes the replies to requests of this node itself, by number."""
+        """The callbacks for the replies to this node's own requests, by number."""
         self._waiting: dict[int, Waiting] = {}
-        # A former boot's forwarded requests must not take replies to this one's.
+        # Numbers differ from boot to boot: a late reply to a request of the previous boot must match none.
         self._next = int.from_bytes(boot_id[:4], "big") << 24
 
-    # --- What waits ---------------------------------------------------------------------------------
+    # --- Waiting ------------------------------------------------------------------------------------
 
     def add_own(self, answered: Callable[[int, bytes], object]) -> Origin:
         """Adds a request of this node itself. ``answered`` gets code and value of the reply."""
         self._next += 1
         self._own[self._next] = answered
-        return Origin(self._node, _ITSELF, self._next)
+        return Origin(self._node, _OWN_CONNECTION, self._next)
 
     def wait(
         self, now_ms: int, origin: Origin, value: bytes = b"", *, changes: int = 1,
@@ -166,6 +167,7 @@ class UnderWay:
         elif answer[0] == Code.SESSION_LOST:
             self._send(origin, Code.OK, "", encode_value(False))
         elif answer[0] == Code.LOST or waiting.changes > 1:
+            # Even if the last record was refused, the earlier ones may be in the log.
             self._send(origin, Code.LOST, UNKNOWN, b"")
         else:
             self._send(origin, Code.UNAVAILABLE, REFUSED, b"")
@@ -202,7 +204,7 @@ class UnderWay:
                 replies.append([request, Code.TOO_LARGE, IN_PIECES, pack([len(value)])])
             for reply in replies:
                 self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN_REPLY, pack(reply)))
-        elif connection == _ITSELF:
+        elif connection == _OWN_CONNECTION:
             self._own.pop(request)(code, value)
         else:
             self._audited(connection, request, code, text)

@@ -56,7 +56,7 @@ class Status:
         differing: Callable[[], list[dict[str, Any]]],
         is_ready: Callable[[], bool],
     ) -> None:
-        """``figures`` returns what the node has counted since its start, by the names in the status.
+        """``figures`` returns the engine's ``Counters``.
         ``snapshots`` describes a group's transfers, and ``differing`` the groups whose replicas differ."""
         self._node: Final = node
         self._cluster: Final = cluster

@@ -62,7 +62,7 @@ class AccessAdministration:
 
     def __init__(self) -> None:
         self._user = self._token = ""
-        """Who asks."""
+        """The caller of the request that is being served."""
         self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
             "access": self._list, "access-switch": self._switch, "user-set": self._set_user,
             "user-remove": self._remove_user, "role-set": self._set_role, "role-remove": self._remove_role,
@@ -120,7 +120,7 @@ class AccessAdministration:
         return Outcome({"on": on}, [] if access.is_on == on else [switch_record(on=on)])
 
     def _check_administrators(self, after: Access) -> None:
-        """Raises Refusal if access control is on and nobody could switch it off after a change."""
+        """Raises Refusal if access control is on and no user could switch it off after a change."""
         if not after.is_on:
             return
         has_come_in = self._token in after.tokens if self._token else bool(self._user)
@@ -208,7 +208,7 @@ class AccessAdministration:
 
     def _add_token(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[id, user, hash, seconds since 1970, note]``, perhaps with the time of its end behind: adds a
-        token. The client has made it, so that it leaves the client's computer only when it is used."""
+        token. The client has made it, so that it leaves the client's host only when it is used."""
         check_types(arguments, [str, str, str, int, str, int][: max(5, len(arguments))])
         token, access = Token(*arguments[:5]), cluster.access
         if token.user not in access.users:

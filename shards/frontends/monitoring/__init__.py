@@ -1,1 +1,1 @@
-"""The port for operators: metrics, health checks, and the log of slow calls."""
+"""The admin endpoint: metrics, health checks and the dashboard. Commands share its verdict and its rates."""

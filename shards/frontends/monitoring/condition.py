@@ -1,4 +1,4 @@
-"""What a node says about itself at present, for the dashboards of all nodes."""
+"""A node's own diagnosis, which ``quorate status`` and the dashboards of all nodes ask for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a process with ``--database`` tells operators, as the active one and as a standby."""
+"""The status of a process with ``--database``, whether it is active or a standby."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ class Check(NamedTuple):
 
     name: str
     problem: str
-    """What is wrong; empty if nothing is."""
+    """Empty if the check passes."""
     is_serving: bool = False
     """Whether the node serves all the same."""
 

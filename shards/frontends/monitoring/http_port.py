@@ -1,4 +1,4 @@
-"""The HTTP port for operators. Nothing here is imported unless the port is on.
+"""The admin endpoint's HTTP server. Nothing here is imported unless the node has that endpoint.
 
 Starlette answers the requests, and hypercorn speaks HTTP. The connections are limited in number, and in the
 time that they may take, since they share the process with the node.
@@ -334,6 +334,6 @@ class Guard:
 
 
 def host_names(*configured: str) -> list[str]:
-    """The names by which this computer may be asked."""
+    """The names under which clients may reach this host."""
     own = socket.gethostname()
     return [*configured, own, own.partition(".")[0]]

@@ -51,7 +51,7 @@ class EtcdClients(Connections, Protocol):
 
 
 class GrpcCounts(NamedTuple):
-    """Those of the port for the gRPC API."""
+    """Counts of the listener for the gRPC API."""
 
     connections: int
     connections_max: int
@@ -129,17 +129,17 @@ class OnDatabase(Protocol):
 
 
 class CertificateNews:
-    """What is known of a node's certificates. It changes."""
+    """The state of a node's certificates. The node updates it when the files change."""
 
     __slots__ = ("first_ends", "is_refused", "warnings")
 
     def __init__(self, warnings: list[str], first_ends: dict[str, float]) -> None:
         self.warnings: Final = warnings
-        """What is wrong with them, or soon will be."""
+        """Their problems, present or imminent."""
         self.first_ends: Final = first_ends
         """By file: when the first of its certificates ends, in seconds since 1970."""
         self.is_refused = False
-        """Whether new files cannot be used, so that the former ones stay in use."""
+        """Whether new files cannot be used, so that the previous ones stay in use."""
 
 
 class MeasuredNode(NamedTuple):
@@ -155,13 +155,13 @@ class MeasuredNode(NamedTuple):
     """None: the node keeps no audit log."""
     certificates: CertificateNews
     etcd: dict[str, EtcdClients]
-    """The ports for clients of etcd, by address. They are added as soon as they exist."""
+    """The listeners for the etcd API, by address. They are added as soon as they exist."""
     grpc: Callable[[], GrpcCounts] | None
-    """None: the node has no port for the gRPC API."""
+    """None: the node does not serve the gRPC API."""
     database: OnDatabase | None = None
     """None: the node keeps its data on its disk."""
     siblings: frozenset[str] = frozenset()
-    """The further nodes that run on its computer."""
+    """The further nodes that run on its host."""
 
     def disk(self) -> DiskSpace:
         """Measures the disk of the node's directory."""

@@ -1,7 +1,7 @@
 """The metrics of a node, in the Prometheus format. ``docs/metrics.md`` lists them.
 
 The node counts in plain integers (``shards/replica/telemetry/counts.py``). The client library's objects are
-made only when somebody asks for the metrics, a family at a time, so that no pause is long.
+made only when a client asks for the metrics, a family at a time, so that no pause is long.
 """
 
 from __future__ import annotations
@@ -199,7 +199,7 @@ def _quota_used(now: Measurement) -> list[Sample]:
 
 
 def _of_grpc(read: Callable[[GrpcCounts], int]) -> Callable[[Measurement], list[Sample]]:
-    """Reads a number of the port for the gRPC API, if there is one."""
+    """Reads a count of the gRPC API, if the node serves it."""
 
     def samples(now: Measurement) -> list[Sample]:
         counts = now.node.grpc
@@ -209,7 +209,7 @@ def _of_grpc(read: Callable[[GrpcCounts], int]) -> Callable[[Measurement], list[
 
 
 def _of_etcd(read: Callable[[EtcdClients], int]) -> Callable[[Measurement], list[Sample]]:
-    """Reads a number of each port for clients of etcd."""
+    """Reads a count of each listener for the etcd API."""
     return lambda now: [((address,), read(clients)) for address, clients in now.node.etcd.items()]
 
 
@@ -440,12 +440,12 @@ FAMILIES: Final = (
     ),
     Family(
         "grpc_connections", "gauge", (),
-        "Open connections to the port for the gRPC API.",
+        "Open connections to the gRPC API.",
         _of_grpc(lambda counts: counts.connections),
     ),
     Family(
         "grpc_connections_max", "gauge", (),
-        "How many connections the port for the gRPC API accepts.",
+        "How many connections the gRPC API accepts.",
         _of_grpc(lambda counts: counts.connections_max),
     ),
     Family(
@@ -490,7 +490,7 @@ FAMILIES: Final = (
     ),
     Family(
         "certificate_refused", "gauge", (),
-        "Whether new certificate files cannot be used, so that the former ones stay in use.",
+        "Whether new certificate files cannot be used, so that the previous ones stay in use.",
         lambda now: _one(int(now.node.certificates.is_refused)),
     ),
     Family(

@@ -27,12 +27,12 @@ CONTENDED_GROUPS_MAX: Final = 32
 
 
 class Observed(NamedTuple):
-    """What the nodes said."""
+    """The answers to one poll of the cluster."""
 
     answers: Mapping[int, NodeObservation]
     """By node id: the answer of each node that gave one."""
     cluster: Cluster | None = None
-    """What the leader of group 0 says; None if it did not answer."""
+    """The answer of the leader of group 0; None if it did not answer."""
     contended: Sequence[ClaimedPartition] = ()
     """The partitions for which sessions wait, those with the most first."""
     replicas: Mapping[int, Sequence[int]] = MappingProxyType({})
@@ -83,6 +83,8 @@ class Observer:
             for group, one in groups.items():
                 replicas[int(group)] = [int(node) for _, node in one.replicas]
 
+        # The answers name the groups with waiting calls. Those of the last poll are asked at once, too: a
+        # silent node uses up the whole timeout, and the second step would never begin.
         previous = self._waiting
         with trio.move_on_after(limit_s):
             async with trio.open_nursery() as nursery:
@@ -153,8 +155,8 @@ async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
 async def claims_to(
     ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription, partitions_max: int
 ) -> list[Claim]:
-    """Who holds a primitive, such as a lock, and who waits for it: partition by partition, those that hold
-    first. ``ask`` is a client's ``admin``, or does the same."""
+    """The sessions that hold a primitive, such as a lock, or wait for it: by partition, holders first.
+    ``ask`` is a client's ``admin``, or does the same."""
     found: list[tuple[int, list[Claim]]] = []
 
     async def ask_partition(at: int, slot: int, group: int) -> None:

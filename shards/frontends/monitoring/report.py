@@ -1,4 +1,4 @@
-"""What a node tells about itself in a support bundle: settings, limits, disk and counts.
+"""A node's report for a support bundle: settings, limits, disk and counts.
 
 It names each thing that goes in, so that no key, value or secret can."""
 

@@ -251,7 +251,7 @@ async def test_a_node_that_others_cannot_join_is_named(
     cluster = Cluster(1)
     enter(cluster)
     assert await member.add(host="n2.test") == 0
-    assert "other computers cannot reach 127.0.0.1:7501" in capsys.readouterr().err
+    assert "other hosts cannot reach 127.0.0.1:7501" in capsys.readouterr().err
     cluster.nodes[0]["peer"] = "127.0.0.1:0"
     with pytest.raises(Failure, match="n1 does not listen for other nodes"):
         await member.add()

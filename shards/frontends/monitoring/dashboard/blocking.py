@@ -1,4 +1,4 @@
-"""Who blocks whom: the partitions for which sessions wait, and circles among these sessions."""
+"""Finds suspected deadlocks: cycles of sessions that have waited for each other for long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watches the whole cluster for the dashboard of one node, while somebody looks at it."""
+"""Watches the whole cluster for the dashboard of one node, while a page is open or metrics are read."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ SLOW_SECONDS_MIN: Final = 3
 CUT: Final = "are both up but cannot reach each other."
 _BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
-    "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that machine."),
+    "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that host."),
     "replication_ms": (
         "Groups led by {} are waiting for their followers",
         "If other leaders are not waiting, this node's network is slow.",
@@ -47,8 +47,7 @@ _SLOW_PARTS: Final = {
     ),
     "queue_ms": _BUSY,
 }
-"""What operators read about slow calls, by their :func:`longest_part`: what is slow, and how to find out
-why."""
+"""By the :func:`longest_part` of slow calls: the diagnosis, and how to find the cause."""
 _SLOW_COMMITS: Final = (
     "The commits of {} to the database are slow", "`quorate check perf --database URL` measures the database."
 )
@@ -56,7 +55,7 @@ _SLOW_PARTS_ON_DATABASE: Final = {
     **_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS, "wait_ms": _BUSY,
 }
 _BROKEN: Final = {
-    Rule.HOSTS: "two voters are on one computer", Rule.COPIES: "there are fewer copies than there could be",
+    Rule.HOSTS: "two voters are on one host", Rule.COPIES: "there are fewer copies than there could be",
     Rule.ZONES: "the voters are in fewer zones than they could be",
 }
 _ROUND_TRIPS: Final = ("replication_ms", "wait_ms")
@@ -71,7 +70,7 @@ class Reason(NamedTuple):
     action."""
     text: str
     more: str = ""
-    """What follows from it, or what to do."""
+    """The consequence, or the advice."""
     page: str = ""
     """The page of the dashboard that shows more."""
     names_data: bool = False
@@ -111,12 +110,12 @@ class Settings(TypedDict, total=False):
 
 
 class Copies(NamedTuple):
-    """What is wrong with the replicas of groups."""
+    """Problems of the groups' replicas."""
 
     misplaced: Mapping[str, Sequence[int]] = MappingProxyType({})
     """By :class:`Rule`: the groups whose voters break it."""
     incomplete: Sequence[int] = ()
-    """The groups that might stop if a computer stops now."""
+    """The groups that might stop if a host stops now."""
     is_stuck: bool = False
     """Whether a group cannot elect a leader until a node returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
@@ -256,7 +255,7 @@ def _is_reached(node: NodeRow, own: str) -> bool:
 
 
 def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
-    up = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
+    running = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
     causes = {
         (node["name"], peer): _cause(why, nodes) for node in nodes
         for peer, why in node["unreachable"].items()
@@ -265,7 +264,7 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     found: dict[frozenset[str], Reason] = {}
     for one, other in (*causes, *missed):
         # A node that has taken a lost node's name has dialled that name while it replayed the log.
-        if one != other and {one, other} <= up:
+        if one != other and {one, other} <= running:
             advice = "Repair the network between them, and stop no node until then."
             found.setdefault(frozenset(map(computer_of, (one, other))), Reason(  # Both may tell.
                 "warning", f"{one} and {other} {CUT}",
@@ -279,9 +278,9 @@ def _about_away(
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
-    computers = {computer_of(node["name"]) for node in voters}
-    absent = computers - {computer_of(node["name"]) for node in voters if node["up"]}
-    if len(computers) > 2 and 2 * len(absent) >= len(computers):
+    hosts = {computer_of(node["name"]) for node in voters}
+    absent = hosts - {computer_of(node["name"]) for node in voters if node["up"]}
+    if len(hosts) > 2 and 2 * len(absent) >= len(hosts):
         found.append(Reason(
             "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
             "It may be cut off from a healthy majority: check another node too.", "nodes",
@@ -295,10 +294,10 @@ def _about_away(
     if away and is_on_database:
         found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
     elif away:
-        named = _by_computer(away, nodes)
-        is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "computer"
-        known = {peer: why for node in nodes for peer, why in node["unreachable"].items()}
-        causes = [known[name] for name in named if name in known][:CAUSES_MAX]
+        named = _by_host(away, nodes)
+        is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "host"
+        why_unreachable = {peer: why for node in nodes for peer, why in node["unreachable"].items()}
+        causes = [why_unreachable[name] for name in named if name in why_unreachable][:CAUSES_MAX]
         it, its = ("it", "its") if is_one else ("them", "their")
         commands = ", ".join(f"`quorate member replace {name}`" for name in named[:CAUSES_MAX])
         # A new node could not get the data of a group without a majority.
@@ -318,7 +317,7 @@ def _about_away(
 
 def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     found = []
-    older = _by_computer([node["name"] for node in nodes if node["is_older"]], nodes)
+    older = _by_host([node["name"] for node in nodes if node["is_older"]], nodes)
     if older:
         found.append(Reason(
             "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
@@ -326,11 +325,11 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         ))
     found += _about_links(own, nodes)
     for node in nodes:
-        computer = computer_of(node["name"])
+        host = computer_of(node["name"])
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(
-                    "warning", f"The disk of {computer} is full.",
+                    "warning", f"The disk of {host} is full.",
                     "The node rejects new data until space is freed; reads still work.", "nodes",
                 ))
             elif name != "groups":  # Those are listed with the groups.
@@ -342,7 +341,7 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
             share = 100 * disk["free_bytes"] / disk["size_bytes"]
             found.append(Reason(
-                "warning", f"The disk of {computer} has only {share:.0f} % free.",
+                "warning", f"The disk of {host} has only {share:.0f} % free.",
                 "A node whose disk is full rejects new data.", "nodes",
             ))
         clients, clients_max = node["connections"], node["connections_max"]
@@ -398,13 +397,13 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
             "`quorate cluster leader-zone` chooses another, or none.", "nodes",
         ))
     leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
-    for name in _by_computer(leaving, cluster["nodes"]):
+    for name in _by_host(leaving, cluster["nodes"]):
         found.append(Reason("info", f"{name} is being removed.", "", "nodes"))
     return found
 
 
 def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
-    """Computers without a zone, if others have one."""
+    """Hosts without a zone, if others have one."""
     hosts = [node for node in nodes if node["state"] != "lost" and computer_of(node["name"]) == node["name"]]
     without = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
     if len(without) in (0, len(hosts)):
@@ -504,8 +503,8 @@ def _about_slow(
     return reasons
 
 
-def _by_computer(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
-    """Some names of ``nodes``. If all nodes of a computer are among them, its name stands for them."""
+def _by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
+    """Some names of ``nodes``. If all nodes of a host are among them, its name stands for them."""
     partly = {computer_of(node["name"]) for node in nodes if node["name"] not in names}
     return list(dict.fromkeys(name if computer_of(name) in partly else computer_of(name) for name in names))
 

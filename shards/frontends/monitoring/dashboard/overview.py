@@ -1,4 +1,23 @@
-"""What all pages of the dashboard show, composed from the answers of the nodes, and what is new in it."""
+"""Combines the answers of all nodes into one view of the cluster, for the dashboard, ``status`` and ``top``.
+
+No node knows whether the cluster is healthy. Each knows only its own replicas and links, and the leader of
+group 0 knows the members. So ``Observer`` polls all of them, and :meth:`Overview.take` derives three results:
+
+- ``led``: whether each group has a leader. It decides the exit code of ``quorate status``.
+- ``incomplete``: the groups that might stop if a host stops now. It decides ``quorate status --replicas``.
+- ``health``: the reasons that operators read, which ``health.py`` words.
+
+For example, n1 and n2 cannot reach each other, and n3 leads a group of all three. The leader sees two
+followers that are up to date. Yet if n3 stops, the others cannot elect a leader. Only the links that n1 and
+n2 report show this, so the group is incomplete.
+
+The trap is that silence proves little. A node may be busy, behind a broken link, or too old to know the
+request. Advice to replace such a node would give up a healthy copy. So a connected node's last answer counts
+for ``PATIENCE_S``, and a node counts as running if any other node reaches it.
+
+Some results need two polls: rates, replicas that do not catch up (``progress.py``), and deadlocks
+(``blocking.py``). Keep one ``Overview`` for as long as you poll.
+"""
 
 from __future__ import annotations
 
@@ -49,11 +68,11 @@ class Overview:
         """``own``: the name of the node that serves the dashboard."""
         self._own = own
         self._database: Database | None = None
-        """What the active process said last about the database; None for a Raft cluster."""
+        """The active process's last view of the database; None for a Raft cluster."""
         self._answers: Final[dict[int, tuple[float, NodeObservation]]] = {}
         """The last answer of each node, and when it came."""
         self._members: Mapping[int, ClusterMember] = {}
-        """What the leader of group 0 said last about each node."""
+        """The members, from the last answer of the leader of group 0."""
         self._before: Statuses = {}
         self._before_s = 0.0
         self._load: Final = Load()
@@ -68,7 +87,7 @@ class Overview:
         self.led: Mapping[int, bool] = {}
         """Every group of the cluster, and whether it has a leader, as far as a node knows."""
         self.incomplete: Sequence[int] = ()
-        """The groups that might stop if a computer stops now."""
+        """The groups that might stop if a host stops now."""
 
     def take(
         self, now_s: float, nodes: Sequence[Node], connected: Container[int], observed: Observed
@@ -164,7 +183,7 @@ class Overview:
 
 
 def _settings(answers: Collection[NodeObservation]) -> Settings:
-    """What every node knows of the last backup and of quotas, from the one that knows the latest. Without a
+    """The last backup and the reached quotas, from the node with the newest shard map. Without a
     schedule, an old failure means nothing."""
     latest = max(answers, key=lambda answer: answer["status"]["map_version"] or 0, default=None)
     if latest is None:
@@ -234,7 +253,7 @@ def _at_risk(
     answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]],
     misplaced: Mapping[str, Sequence[int]],
 ) -> list[int]:
-    """The groups that cannot spare a computer although their replicas are up to date."""
+    """The groups that cannot lose a host although their replicas are up to date."""
     unfit = {node for node, answer in answers.items() if is_unfit(answer)}
     return [
         *misplaced.get(Rule.HOSTS, ()), *misplaced.get(Rule.COPIES, ()),
@@ -266,7 +285,7 @@ def _node(
 
 
 def changes(before: Sections, now: Sections) -> Sections:
-    """What is new in ``now``: whole sections, and the changed rows and missing keys of those with keys."""
+    """The changes in ``now``: whole sections, and the changed rows and missing keys of those with keys."""
     found: Sections = {}
     for name, section in now.items():
         if name in before and before[name] == section:

@@ -119,7 +119,7 @@ class Pages:
         return await _answer(act, arguments)
 
     async def _admit(self, request: Request, *, changes: bool = False) -> Caller | Response:
-        """Who asks, or the refusal of a request that is not permitted or comes from another site's page."""
+        """The caller, or the refusal of a request that is not permitted or comes from another site's page."""
         origin, site = request.headers.get("origin"), request.headers.get("sec-fetch-site")
         own = f"{request.url.scheme}://{request.headers.get('host', '')}"
         if (origin is not None and origin.lower() != own.lower()) or (changes and origin is None):

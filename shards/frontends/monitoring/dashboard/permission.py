@@ -1,4 +1,4 @@
-"""Who may look at the dashboard, and who may change something with it."""
+"""Access control for the dashboard: the rights to read it, and to make changes with it."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ class Refusal(NamedTuple):
 
 
 async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
-    """Who asks, or why that is refused. The gate decides once access control is on. Before, every program
-    that reaches the port may read, and changes need a certificate or a program on this host."""
+    """The caller, or the reason for a refusal. The gate decides once access control is on. Before, every
+    program that reaches the port may read, and changes need a certificate or a program on this host."""
     visit: Visit = request.scope[VISIT]
     gate, header = door.gate, request.headers.get("authorization", "")
     token = token_in(header.encode("latin-1"))
@@ -69,7 +69,7 @@ def _objection(request: Request, caller: Caller) -> str:
         return ""
     host = numeric_address(caller.address)
     if host is None or not host.is_loopback:
-        return "Changes need a client certificate, or a browser on the node's own machine."
+        return "Changes need a client certificate, or a browser on the node's own host."
     if any(name in request.headers for name in _OF_PROXIES):
         return "Changes do not work through a proxy, since the node cannot tell who asks."
     return ""

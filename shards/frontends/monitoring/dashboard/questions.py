@@ -136,7 +136,7 @@ class Questions:
     def _shortened(self, sessions: Iterable[SessionRow]) -> list[SessionRow]:
         return [{**one, "id": self._ids.shorten(one["id"])} for one in sessions]
 
-    # --- Changes: with a client of whoever asks -------------------------------------------------------
+    # --- Changes: with the caller's own rights --------------------------------------------------------
 
     async def move_leader(self, client: Client, arguments: Mapping[str, object]) -> object:
         """``group`` and ``node``, both numbers: waits until that node leads."""

@@ -10,7 +10,7 @@ from quorate.shards.frontends.monitoring.rates import Statuses
 
 def known_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
     """By node: the highest feature level that its release knows; 0 if the release is too old to tell, and
-    None if nobody knows. ``nodes``: those of the cluster, as one node sees them. ``statuses``: the status of
+    None if no node knows. ``nodes``: those of the cluster, as one node sees them. ``statuses``: the status of
     each node that answered."""
     levels: dict[int, int | None] = {node["node"]: node.get("level") for node in nodes}
     for node, status in statuses.items():

@@ -1,4 +1,4 @@
-"""Session ids as the dashboard shows them: only their beginning, since whoever knows a whole id could use the
+"""Session ids as the dashboard shows them: only a prefix, since a whole id lets any client use the
 session."""
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ export function table(columns, rows, { key, order, onOrder, link, caption }) {
         at || !link ? cell(row) : h("a", { href: link(row) }, cell(row)))))))));
 }
 
-// Rows keep their places while their figures change, until the user sorts again.
+// Rows keep their places while their values change, until the user sorts again.
 export class Order {
   constructor(title, direction) {
     this.chosen = [title, direction];

@@ -77,7 +77,7 @@ export function slotsPage(redraw) {
       card("Map", { note: "128 slots a row; a shade for each group" },
         h("canvas", {
           key: "map", width: WIDTH, height: SLOTS / WIDTH, role: "img", own: true,
-          "aria-label": "Map of the slots, coloured by the leader of their group. The table has the same figures.", after: paint,
+          "aria-label": "Map of the slots, coloured by the leader of their group. The table has the same numbers.", after: paint,
           onpointermove: (event) => {
             const box = event.currentTarget.getBoundingClientRect();
             const column = Math.min(WIDTH - 1, Math.max(0, Math.floor((WIDTH * (event.clientX - box.left)) / box.width)));

@@ -91,7 +91,7 @@ def test_the_command_for_another_node_names_its_certificate(
     assert app.run(["--url", url, "member", "add", "n2", "--host", "n2.test"]) == 0
     printed = capsys.readouterr()
     assert "--tls-cert n2.crt" in printed.out and "--allow-plaintext" not in printed.out
-    assert "copy n2.crt, n2.key and ca.crt to its computer" in printed.err
+    assert "copy n2.crt, n2.key and ca.crt to its host" in printed.err
 
 
 @pytest.mark.cluster

@@ -1,4 +1,4 @@
-"""The port for operators: its pages, and whom it refuses."""
+"""The admin endpoint: its pages, and whom it refuses."""
 
 from __future__ import annotations
 
