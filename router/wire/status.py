@@ -31,6 +31,8 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
+from quorate.primitives.wire.ids import NodeId
+
 
 class Node(TypedDict):
     """A node of the cluster, as the answering node sees it."""
@@ -79,7 +81,7 @@ class Replica(ReplicaState):
     slots: int
 
 
-class Difference(TypedDict):
+class DifferingGroup(TypedDict):
     """A group whose replicas differ. ``nodes`` are those that differ from the majority."""
 
     group: int
@@ -91,7 +93,7 @@ class Hash(TypedDict):
     """The hash of one replica's state."""
 
     group: int
-    node: int
+    node: NodeId
     revision: int
     hash: str
     rows: int
@@ -156,7 +158,7 @@ class Database(TypedDict):
     processes: list[DatabaseMember]
 
 
-class ProcessUsage(TypedDict):
+class ResourceUse(TypedDict):
     """Memory and CPU time of the node's process."""
 
     resident_bytes: int
@@ -183,7 +185,7 @@ class DatabaseKey(TypedDict, total=False):
 class Counters(DatabaseKey):
     """The part of the status that the engine and its process measure."""
 
-    usage: ProcessUsage | None
+    usage: ResourceUse | None
     counts: NotRequired[CallTotals]
     syncs: int
     snapshots: dict[str, int]
@@ -202,7 +204,7 @@ class NodeStatus(Counters):
     nodes: list[Node]
     groups: list[Replica]
     alarms: NotRequired[list[Alarm]]
-    differing: NotRequired[list[Difference]]
+    differing: NotRequired[list[DifferingGroup]]
     backup: NotRequired[Backup | None]
     groups_left_out: NotRequired[int]
     misplaced: NotRequired[dict[str, list[int]]]

@@ -12,7 +12,7 @@ from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
-from quorate.router.wire.status import Alarm, Counters, Difference, Node, NodeStatus, Replica, Transfer
+from quorate.router.wire.status import Alarm, Counters, DifferingGroup, Node, NodeStatus, Replica, Transfer
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import denial_of
 from quorate.shards.engine.balancing.planner import spare_after_s
@@ -66,7 +66,7 @@ class Status:
         self._callers: Final = callers
         self._counters: Final = cast("Callable[[], Counters]", figures)
         self._snapshots: Final = cast("Callable[[GroupId], list[Transfer]]", snapshots)
-        self._differing: Final = cast("Callable[[], list[Difference]]", differing)
+        self._differing: Final = cast("Callable[[], list[DifferingGroup]]", differing)
         self._is_ready: Final = is_ready
 
     def describe(self) -> dict[str, Any]:

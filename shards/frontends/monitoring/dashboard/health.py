@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypedDict
 
 from quorate.router.wire.answers import Cluster, ClusterMember, DiskSpace
-from quorate.router.wire.status import Alarm, Backup, Database, Difference
+from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.engine.balancing.rules import Rule
 from quorate.shards.frontends.monitoring.dashboard.blocking import LASTING_S
@@ -92,7 +92,7 @@ class NodeRow(NodeLoad):
     dashboard: str | None
     release: str | None
     alarms: list[Alarm]
-    differing: list[Difference]
+    differing: list[DifferingGroup]
     is_older: bool
     reached_by: list[str]
     """The nodes that say that they are connected to it."""
