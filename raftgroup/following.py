@@ -59,7 +59,7 @@ def on_heartbeat(s: State, m: Message) -> None:
         s.commit = m.commit
     if m.hint:  # Otherwise the leader may have committed more than it says.
         hear_goal(s, m.hint)
-    s.quiesce_offer = m.hint if s.config.rests else Index(0)
+    s.quiesce_offer = m.hint if s.config.quiesces else Index(0)
     if not m.reject:
         send(s, Message(
             MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, commit=s.commit, context=m.context,

@@ -271,7 +271,7 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
     needs_no_reply = p.active and not context and not p.check_window and p.state == ProgressState.REPLICATE
     last = s.log.last
     may_quiesce = (
-        s.config.rests and p.match == last and s.commit == last and s.transferee == NOBODY
+        s.config.quiesces and p.match == last and s.commit == last and s.transferee == NOBODY
         and s.id in s.voters
     )
     if may_quiesce and p.quiesced_at != last and p.offered_at != last:

@@ -234,7 +234,7 @@ class Config:
     """Recent entries kept in memory for followers; older ones are read from the store."""
     commit_trail_max: int = 64
     """The saved commit index may trail by so many entries. To save it with each one costs a row."""
-    rests: bool = False
+    quiesces: bool = False
     """Whether the group may quiesce, see ``quiescence.py``. The host must watch the leader's host then."""
 
 

@@ -1,7 +1,8 @@
-"""Reads small files that users provide, such as certificates and tokens, also while the program runs."""
+"""Reads and decodes small files that users provide, such as certificates and tokens."""
 
 from __future__ import annotations
 
+import codecs
 import errno
 import os
 import stat
@@ -9,6 +10,11 @@ from typing import Final
 
 FILE_BYTES_MAX: Final = 16 << 20
 """Most bytes of such a file. The largest are those of CAs with long lists of revoked certificates."""
+_MARKS: Final = (
+    (codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF32_LE, "utf-32"), (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16"),
+)
+"""Each byte order mark and its encoding. One of UTF-32 begins like one of UTF-16."""
 
 
 def read_small(path: str, *, waits: bool = False) -> bytes:
@@ -47,3 +53,19 @@ def _check_regular(path: str, mode: int) -> None:
     else:
         kind = "device"
     raise OSError(errno.EINVAL, f"it is a {kind}; put a regular file there", path)
+
+
+def encoding_of(content: bytes) -> str:
+    """The encoding of a text that begins with a byte order mark or an ASCII character. Windows writes
+    UTF-16, or a mark before UTF-8."""
+    for mark, encoding in _MARKS:
+        if content.startswith(mark):
+            return encoding
+    if content[1:2] == b"\0":
+        return "utf-16-le"
+    return "utf-16-be" if content[:1] == b"\0" else "utf-8"
+
+
+def decode_text(content: bytes, errors: str = "strict") -> str:
+    """The text, without a byte order mark. Raises ValueError unless ``errors`` is "replace"."""
+    return content.decode(encoding_of(content), errors)

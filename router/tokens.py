@@ -20,8 +20,7 @@ from typing import Final
 from quorate.primitives.errors import PermissionDenied
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.session.denials import FinalDenial
-from quorate.router.small_files import read_small
-from quorate.router.texts import decode_text
+from quorate.router.small_files import decode_text, read_small
 
 TOKEN: Final = "QUORATE_TOKEN"
 """The environment variable with a token."""

@@ -25,7 +25,7 @@ from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.replica.system.orderings import RAFT
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
 from quorate.shards.storage.database.cache import CacheDirectory
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.follower import Follower
 from quorate.shards.storage.database.journal import (
     UNFINISHED,
@@ -70,7 +70,7 @@ class _Workplace:
 def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
     try:
         with (
-            closing(Connection(url, PATIENCE_S)) as connection,
+            closing(DatabaseConnection(url, PATIENCE_S)) as connection,
             closing(CacheDirectory(None, StoreSettings())) as cache,
         ):
             yield _Workplace(PostgresJournal(connection, schema), cache)

@@ -79,7 +79,7 @@ class ClusterNode(Protocol):
         """Whether the node leads group 0, and may log records there."""
 
     @property
-    def up(self) -> set[str]:
+    def connected_names(self) -> set[str]:
         """The names of the nodes that this one is connected to."""
 
     async def log(self, record: bytes) -> int:
@@ -107,7 +107,9 @@ class Schedule:
             log.warning("this node cannot write backups", directory=str(self._plan.directory))
         while True:
             last = self._node.settings.get(Setting.BACKUP)
-            if self._node.leads_cluster and is_due(self._plan, last, time.time(), self._name, self._node.up):
+            if self._node.leads_cluster and is_due(
+                self._plan, last, time.time(), self._name, self._node.connected_names
+            ):
                 await self._save()
             await trio.sleep(LOOK_S)
 

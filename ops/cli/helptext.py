@@ -98,11 +98,11 @@ def read_doc(doc: str) -> tuple[str, dict[str, str]]:
 
 
 def _fields(bundle: type[Any]) -> dict[str, str]:
-    """The docstrings of a dataclass's fields."""
+    """The docstrings of a bundle's fields."""
     body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
     assert isinstance(body, ast.ClassDef)
     base = bundle.__mro__[1]
-    found = {} if base is object else _fields(base)
+    found = _fields(base) if hasattr(base, "__dataclass_fields__") else {}
     for field, text in pairwise(body.body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
             found[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())

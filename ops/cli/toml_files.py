@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.ops.cli.exits import Failure
-from quorate.router.texts import decode_text, encoding_of
+from quorate.router.small_files import decode_text, encoding_of
 
 
 def read_table(path: Path) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 from quorate.router.wire.answers import Cluster
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 
 ANSWER_S: Final = 15.0
 """For a node to answer."""
@@ -64,7 +64,7 @@ async def remove_member(client: Client, name: str) -> bool:
     this again until they are. Raises Failure if the cluster refuses, for example while another node is down.
     """
     cluster: Cluster = await administer(client, "cluster")
-    found = {node["name"]: node for node in cluster["nodes"] if computer_of(node["name"]) == name}
+    found = {node["name"]: node for node in cluster["nodes"] if host_of_node(node["name"]) == name}
     if name in found and found[name]["state"] != "leaving":
         await administer(client, "member-remove", found[name]["node"], False)  # The others leave with it.
     return not found

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.router.wire.answers import Cluster
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 
 
 class Seen(NamedTuple):
@@ -23,7 +23,7 @@ class Seen(NamedTuple):
     def is_up(self, pod: str) -> bool:
         """Whether the cluster has nodes in the pod, and reaches all of them."""
         nodes = [] if self.cluster is None else self.cluster["nodes"]
-        return {node["connected"] for node in nodes if computer_of(node["name"]) == pod} == {True}
+        return {node["connected"] for node in nodes if host_of_node(node["name"]) == pod} == {True}
 
 
 class Step(NamedTuple):
@@ -58,7 +58,7 @@ def _leftover(seen: Seen) -> str:
     if seen.cluster is None or seen.pods > seen.replicas:
         return ""
     for node in seen.cluster["nodes"]:
-        name = computer_of(node["name"])
+        name = host_of_node(node["name"])
         own, _, ordinal = name.rpartition("-")
         has_pod = own != seen.name or not ordinal.isdecimal() or int(ordinal) < seen.replicas
         if not has_pod and not node["connected"]:

@@ -15,7 +15,7 @@ from quorate.ops.cli import logs
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
 from quorate.primitives.public import publish
 from quorate.router.blocking.client import client_of
-from quorate.router.blocking.connection import Sessions
+from quorate.router.blocking.client_thread import Sessions
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
 from quorate.router.client.client import attach
@@ -81,7 +81,7 @@ class Replica:
     ) -> None:
         """Closes the clients and stops the node. Raises the error of a node that has failed."""
         for sessions in tuple(self._sessions):
-            sessions.connection.close()
+            sessions.thread.close()
         self._node.stop()
         self._node.join()
         failure = self._node.ended.exception()
@@ -118,7 +118,7 @@ class Replica:
 
     async def _dial(self, address: str) -> ByteLink:
         """Connects a client to a node. In a forked process, this node is one of the others."""
-        if address != self._node.started.result() or not self._node.is_here:
+        if address != self._node.started.result() or not self._node.is_alive:
             return await dial_tcp(address, self._credentials)
         return SocketLink(trio.SocketStream(trio.socket.from_stdlib_socket(self._node.connect())))
 
@@ -134,7 +134,7 @@ def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:
     """Ends a client whose node has failed, because its calls would wait for ever."""
     found, failure = sessions(), ended.exception()
     if found is not None and isinstance(failure, Exception):
-        found.connection.fail(failure)
+        found.thread.fail(failure)
 
 
 publish(Replica, module="quorate.blocking")

@@ -20,15 +20,9 @@ from quorate.ops.nodes.database import check_schema, check_url, url_of_environme
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.ops.nodes.options import (
     DECLARED,
-    GROUPS_DEFAULT,
-    GROUPS_MAX,
-    TAKEOVER_MIN_S,
-    TAKEOVER_S,
     Options,
-    OrderingName,
     check_node_name,
     flag_of,
-    merge,
     up_to,
 )
 from quorate.ops.nodes.own_address import own_address
@@ -39,10 +33,6 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 from quorate.shards.runtime.process.config import DatabaseConfig, EtcdSettings, NodeConfig
 
-__all__ = [
-    "GROUPS_DEFAULT", "GROUPS_MAX", "TAKEOVER_MIN_S", "TAKEOVER_S", "Address", "Options", "OrderingName",
-    "check_node_name", "merge", "parse_address",
-]
 REPLICAS_DEFAULT: Final = 3
 
 

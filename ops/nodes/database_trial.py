@@ -16,7 +16,7 @@ from typing import Final
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.signals import not_ignored
 from quorate.ops.nodes.database_fitness import SETTINGS, Commits, Database, Receiver
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError, Record, Refused, finish
 from quorate.shards.storage.database.postgres import PostgresJournal, is_published
 
@@ -60,7 +60,7 @@ _YES: Final = b"t"
 def measure(url: str, takeover_s: float) -> Database:
     """Measures a database. Blocks for a few seconds. Raises Failure."""
     try:
-        with closing(Connection(url, max(_PATIENCE_S, takeover_s))) as connection:
+        with closing(DatabaseConnection(url, max(_PATIENCE_S, takeover_s))) as connection:
             [rights] = connection.run(_RIGHTS)
             may_create, has_schema = (one == _YES for one in rights)
             asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
@@ -76,7 +76,7 @@ def measure(url: str, takeover_s: float) -> Database:
         raise Failure(str(error)) from None
 
 
-def _receivers(connection: Connection) -> list[Receiver] | None:
+def _receivers(connection: DatabaseConnection) -> list[Receiver] | None:
     try:
         rows = connection.run(_RECEIVERS)
     except Refused:
@@ -97,7 +97,7 @@ def _times(
     return found
 
 
-def _commits(connection: Connection) -> Commits:
+def _commits(connection: DatabaseConnection) -> Commits:
     schema = PREFIX + secrets.token_hex(8)
     with _deferred_signals() as signals:
         try:
@@ -126,7 +126,7 @@ def _appends(journal: PostgresJournal, signals: Sequence[int]) -> Commits:
     )
 
 
-def _drop(connection: Connection, schema: str) -> None:
+def _drop(connection: DatabaseConnection, schema: str) -> None:
     """Raises Failure if the schema may be left."""
     drop = f"DROP SCHEMA IF EXISTS {schema} CASCADE"
     for attempt in range(1, _DROPS + 1):

@@ -80,7 +80,7 @@ class Finding(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Computer:
+class Measurements:
     """The measurements of a host."""
 
     syncs_ms: Sequence[float]
@@ -105,7 +105,7 @@ class Computer:
     """Whether Python was built with optimizations: a result of ``interpreter.optimization``."""
 
 
-def measure(folder: Path) -> Computer:
+def measure(folder: Path) -> Measurements:
     """Measures the host, and the disk of ``folder``. Blocks for a few seconds. Raises ``OSError``."""
     clock, hardware = _clocks()
     disk = os.statvfs(folder)
@@ -114,7 +114,7 @@ def measure(folder: Path) -> Computer:
     clock_now, hardware_now = _clocks()
     drift = (clock_now - clock) / (hardware_now - hardware) - 1
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    return Computer(
+    return Measurements(
         syncs_ms=syncs, pause_ms=pause, processors=processors(), steps=steps, clock_us=clock_us,
         drift=abs(drift),
         files=math.inf if hard == resource.RLIM_INFINITY else hard, memory=_memory(),
@@ -123,12 +123,12 @@ def measure(folder: Path) -> Computer:
     )
 
 
-def judge(host: Computer, groups: int) -> list[Finding]:
+def judge(host: Measurements, groups: int) -> list[Finding]:
     """Whether the host is fit for a node of ``groups`` groups."""
     return list(_findings(host, groups))
 
 
-def _findings(host: Computer, groups: int) -> Iterator[Finding]:
+def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
     yield _synced(sorted(host.syncs_ms))
     yield _kept(host.filesystem)
     wanted = (groups + 1) * LOG_BYTES

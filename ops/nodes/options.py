@@ -90,16 +90,8 @@ class Option(Parameter):
         self.only: Final = only
 
 
-class _Documented:
-    """Help reads the docstrings of a bundle's first base, too, and ``Struct`` has no source."""
-
-    __slots__ = ()
-
-
 @Parameter()
-class Options(
-    _Documented, msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="kebab", frozen=True
-):
+class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="kebab", frozen=True):
     """The options as the user gave them. None means "not given", so that a flag can override a file.
 
     A field's type lists the forms that a file may have; a flag has the first one. Its docstring is the help.

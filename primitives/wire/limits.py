@@ -44,6 +44,8 @@ ANSWERS_STORED_MAX: Final = 32_768
 FORMER_ANSWERS_STORED_MAX: Final = 1024
 """The same below level 12."""
 SESSIONS_A_GROUP_MAX: Final = 100_000
+LARGE_BYTES: Final = 8 * 1024
+"""A busy leader lets small commands overtake those of this size, and clients wait longer for them."""
 PAGE_ROWS_MAX: Final = 1000
 PAGE_BYTES_MAX: Final = 256 * 1024
 """A page ends at the first of these two limits."""

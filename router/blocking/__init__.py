@@ -1,9 +1,9 @@
 """The client for threads: the async client on a thread of its own, which other threads hand their calls to.
 
-- ``connection.py``: ``ClientThread``, and what happens to it at Ctrl-C, a fork and the program's exit
+- ``client_thread.py``: ``ClientThread``, and what happens to it at Ctrl-C, a fork and the program's exit
 - ``calls.py``, ``order.py``, ``copies.py``: one call, its place among the others, and its arguments
 - ``blocks.py``: ``async with`` blocks and iterations that tasks of that thread are in for other threads
 - ``remote.py``: what all blocking handles, locks and listings share
 - ``client.py``: ``connect``
-- ``handles_generated.py``: the blocking classes. ``generator.py`` writes them from the async ones
+- ``handles_generated.py``: the blocking classes. ``ops/generators`` writes them from the async ones
 """

@@ -14,7 +14,7 @@ from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.calls import CLOSED
-from quorate.router.blocking.connection import ClientThread
+from quorate.router.blocking.client_thread import ClientThread
 from quorate.router.client.deliveries import DELIVERY, Delivery
 
 ITEMS_MAX: Final = 64

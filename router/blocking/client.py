@@ -9,7 +9,7 @@ from typing import Any
 
 from quorate.primitives.errors import ClusterMismatch
 from quorate.router.addresses import VARIABLE, parse_url
-from quorate.router.blocking.connection import Attach, Sessions
+from quorate.router.blocking.client_thread import Attach, Sessions
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.client.client import connect as connect_async
 from quorate.router.tls.certificates import Tls
@@ -52,17 +52,17 @@ def client_of(attach: Attach, namespace: str = "") -> Client:
 def end_with(client: Client, error: Exception) -> None:
     """Ends a client because of ``error``, from any thread. Calls that wait and later ones raise it, and so
     does leaving the client's block."""
-    client._sessions.connection.fail(error)
+    client._sessions.thread.fail(error)
 
 
 def is_refused(client: Client) -> bool:
     """Whether no node is connected, and every address has refused when it was last tried."""
-    return bool(client.failures) and client._sessions.connection.client.driver.core.node_requests.is_refused
+    return bool(client.failures) and client._sessions.thread.client.driver.core.node_requests.is_refused
 
 
 def mismatch_of(client: Client) -> ClusterMismatch | None:
     """The error of a client whose addresses another cluster has taken, or None. It does not connect."""
-    running = client._sessions.connection._client
+    running = client._sessions.thread._client
     return None if running is None else running.driver.core.node_requests.mismatch
 
 

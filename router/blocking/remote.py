@@ -30,7 +30,7 @@ from quorate.primitives.runtime.interrupting import after_statement, watched_exi
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.calls import Call, check_timeout
-from quorate.router.blocking.connection import ClientThread, Opening, Sessions
+from quorate.router.blocking.client_thread import ClientThread, Opening, Sessions
 from quorate.router.blocking.copies import as_it_is_now
 from quorate.router.blocking.order import ALONE, READ, turn_of
 from quorate.router.blocking.waits import steady_seconds
@@ -64,7 +64,7 @@ class Remote:
         belongs to the present session."""
         self._sessions: Final = sessions
         self._path: Final = path
-        self._thread = sessions.connection
+        self._thread = sessions.thread
         self._inner = path(self._thread.opening) if inner is None and path is not None else inner
         self._is_submitting = False
         self._original: Self | None = None
@@ -72,7 +72,7 @@ class Remote:
 
     def _find(self) -> Any:
         """Returns the async object of this process."""
-        thread = self._sessions.connection
+        thread = self._sessions.thread
         if self._thread is not thread:
             if self._path is None:
                 raise self._thread.elsewhere()
@@ -250,7 +250,7 @@ class _Managing(Remote):
             thread.post(block.leave_soon, raised)
         elif raised is GeneratorExit and thread.is_closed:  # Python closes the generator at its exit.
             return
-        elif self._sessions.connection is thread:
+        elif self._sessions.thread is thread:
             try:
                 thread.wait(Call(block.leave, (raised,)))
             except BaseException:
@@ -761,7 +761,7 @@ class ClientBase(Remote):
         """Ends the session and releases everything that the client holds, within a second. Submitted writes
         get another second before that. Calls that still wait raise ``Unavailable``, ``OutcomeUnknown`` or
         ``SessionLost``. A client that is not closed does this when the program exits."""
-        self._sessions.connection.close()
+        self._sessions.thread.close()
 
     def __enter__(self) -> Self:
         """Returns itself."""
@@ -771,12 +771,12 @@ class ClientBase(Remote):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Closes the client. Raises the error that ended it before, unless the block raised another."""
-        if self._sessions.connection.is_own_thread:  # The garbage collector closes a generator in any thread.
-            self._sessions.connection.stop()
+        if self._sessions.thread.is_own_thread:  # The garbage collector closes a generator in any thread.
+            self._sessions.thread.stop()
             return
         self.close()
         if kind is None:
-            self._sessions.connection.check()
+            self._sessions.thread.check()
 
     async def __aenter__(self) -> NoReturn:
         """Names the mistake."""

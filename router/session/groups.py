@@ -7,6 +7,7 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.limits import LARGE_BYTES
 from quorate.primitives.wire.position import REVISION_GAP
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind, CallQueue, QueryEncoder, QueryQueue, SessionContext
@@ -16,7 +17,7 @@ from quorate.router.session.joins import Joins
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.pipelines import Pipeline
 from quorate.router.session.registrations import Registration, RegistrationState
-from quorate.router.session.routes import LARGE_BYTES, NodeLink, weight
+from quorate.router.session.routes import NodeLink, weight
 from quorate.router.session.settings import Backoff
 from quorate.router.session.slot_commands import Pace, SlotCommands
 from quorate.router.shardmap import ShardMap

@@ -12,13 +12,12 @@ from typing import Final
 
 from quorate.primitives.errors import ClusterMismatch, PermissionDenied, ProtocolError, QuorateError
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import LARGE_BYTES
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import Backoff, Random, SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Connection, Role, State
 
-LARGE_BYTES: Final = 8 * 1024
-"""Calls of this size may take a while to arrive."""
 BULK_BYTES_A_MS: Final = 1000
 """The slowest upload that the client waits for at first, if it sees no progress."""
 _DOUBLINGS_MAX: Final = 6

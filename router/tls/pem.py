@@ -10,7 +10,7 @@ import re
 from binascii import a2b_base64
 from typing import Final
 
-from quorate.router.texts import decode_text, encoding_of
+from quorate.router.small_files import decode_text, encoding_of
 from quorate.router.tls.x509 import Certificate, elements
 
 _BEGIN: Final = re.compile(r"-----BEGIN (?:X509 )?CERTIFICATE-----")

@@ -1,5 +1,6 @@
 """The engine runs all replicas of a node, in rounds. Start reading in ``engine.py``.
 
+- ``context.py``: the state that all parts share
 - ``background.py``, ``serving.py``: create the background jobs, and the parts that serve clients
 - ``dispatch.py``, ``routing.py``: take clients' requests to their groups, here or on other nodes
 - ``keepalives.py``: lets routine keepalives wait for one another

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.shards.engine.balancing.balancer import Balancer
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.deletions import Deletions
 from quorate.shards.engine.jobs.leader_balancer import LeaderBalancer
 from quorate.shards.engine.jobs.level_checks import LevelChecks
@@ -16,7 +17,6 @@ from quorate.shards.engine.jobs.moves import Moves
 from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.engine.jobs.state_hashes import Answer, StateHashes
 from quorate.shards.engine.snapshots.snapshots import Snapshots
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 
 _SLACK_DIVISOR: Final = 16
 """Trimming frees this part of the limit at least (1/16), since it has to look at every group."""

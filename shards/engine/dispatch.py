@@ -28,11 +28,11 @@ from quorate.shards.engine.access.control import AccessControl
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.access.subjects import Waiting
 from quorate.shards.engine.admin.status import encode_status
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.keepalives import WaitingKeepalives
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.watches.group_watches import ended_frame
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.linearizable_reads import LeaseCheck
 from quorate.shards.replica.interfaces.effects import Priority

@@ -17,8 +17,8 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.throttle import Throttle
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 FEW: Final = 16

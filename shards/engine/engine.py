@@ -45,6 +45,7 @@ from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.engine.access.audit import Audit, Caller, NoAudit
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.flushes import Flushes
 from quorate.shards.engine.jobs.hash_scheduler import HashScheduler
 from quorate.shards.engine.known_partitions import KnownPartitions
@@ -56,7 +57,6 @@ from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.serving import Serving
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.ticks import SLEPT_TICKS_MAX, Ticks
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
@@ -65,7 +65,7 @@ from quorate.shards.replica.interfaces.store import Store, StoredReplica
 from quorate.shards.replica.interfaces.surroundings import Clock, NoProcess, Process, RandomSource
 from quorate.shards.replica.messages.congestion import PEER
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import USUAL, Timing, timing_of
 from quorate.shards.replica.telemetry.counts import Counts
@@ -206,7 +206,7 @@ class Engine:
         if self.cluster is not None:
             self._state_changed(self._clock.monotonic_ms())
 
-    def form(self, initial: Founding) -> None:
+    def form(self, initial: InitialCluster) -> None:
         """Creates this node's replica of group 0 when the cluster is bootstrapped. Does nothing if it
         exists."""
         self._registration.form(initial)
@@ -471,7 +471,7 @@ class Engine:
         batch = self.writer.batch()
         waits: list[SyncWait] = []
         for driver in active.values():
-            if driver.is_resting:
+            if driver.is_quiesced:
                 self._peers.quiescence.wake(now_ms, driver)
             wait = driver.advance(now_ms, self.outbox, batch, stalled)
             if wait is not None:

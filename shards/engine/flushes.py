@@ -15,7 +15,7 @@ from collections.abc import Callable, Set
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS
@@ -82,7 +82,7 @@ class Flushes:
             for group in list(self._uncut):
                 driver = self._groups[group]
                 driver.cut_log(batch, self._settings, self._connected)
-                if driver.is_resting and not driver.applying.is_dirty:
+                if driver.is_quiesced and not driver.applying.is_dirty:
                     del self._uncut[group]
         self._write(batch)
 

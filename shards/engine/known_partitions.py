@@ -10,8 +10,8 @@ from quorate.primitives.host.catalog import decode_found, lookup_id_query, looku
 from quorate.primitives.wire.ids import SLOTS, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command, Query, decode_answer, encode_answer
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.replica.system.node_labels import machines_of_all
 from quorate.shards.replica.system.quotas import Over, of_quotas, refusals

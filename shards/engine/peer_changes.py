@@ -9,11 +9,11 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.elections import Elections
 from quorate.shards.engine.presence import Presence
 from quorate.shards.engine.quiescence import Quiescence
 from quorate.shards.engine.throttle import Throttle
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import Origin
@@ -123,9 +123,9 @@ class PeerChanges:
                 self._greet(driver, node)
 
     def _greet(self, driver: GroupDriver, node: NodeId) -> None:
-        if driver.is_resting and driver.leads:
+        if driver.is_quiesced and driver.leads:
             self.greetings.add(driver.group, node)
-        elif not driver.is_resting or driver.applying.opened is not None:
+        elif not driver.is_quiesced or driver.applying.opened is not None:
             self._groups.touch(driver)
 
     def _answer_lost(self, origins: list[Origin]) -> None:

@@ -6,11 +6,11 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.dispatch import Dispatch
 from quorate.shards.engine.presence import Presence
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.snapshots.wire import decode_reply, decode_snapshot
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.surroundings import RandomSource, Shortage
 from quorate.shards.replica.messages.wire import (
@@ -72,7 +72,7 @@ class PeerSections:
             nodes = driver.leadership.nodes
             if message.sender not in nodes:  # Group 0's state here is older than that replica.
                 nodes[message.sender] = node
-            if driver.step(message) or driver.is_resting:
+            if driver.step(message) or driver.is_quiesced:
                 self._groups.active[group] = driver
 
     def _lacks_space_for(self, driver: GroupDriver, message: Message) -> bool:

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Config
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import SectionKind, section
 
@@ -64,7 +64,7 @@ class Presence:
         """Tells the peers that this node lives. Returns those that have fallen silent."""
         config = self._config
         self._unsent_ticks += ticks
-        if config.rests and self._unsent_ticks >= config.heartbeat_ticks:
+        if config.quiesces and self._unsent_ticks >= config.heartbeat_ticks:
             self._unsent_ticks = 0
             for node in self._connected:
                 self._send(node, Priority.CONTROL, SIGN_OF_LIFE)

@@ -14,7 +14,7 @@ from collections import deque
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 KEPT_MS: Final = 30_000
@@ -61,7 +61,7 @@ class Quiescence:
         used = self._used
         for _ in range(min(len(used), RELEASED_A_TICK)):
             since_ms, driver = used.popleft()
-            if not driver.is_resting or driver.quiesced_since_ms != since_ms:
+            if not driver.is_quiesced or driver.quiesced_since_ms != since_ms:
                 continue
             if driver.applying.applied_bytes and now_ms < since_ms + KEPT_MS:
                 used.append((since_ms, driver))
@@ -89,7 +89,7 @@ class Quiescence:
             if driver is None or driver.wakes_ms != at_ms:
                 continue
             driver.wakes_ms = None
-            if driver.is_resting:
+            if driver.is_quiesced:
                 if driver.is_idle(now_ms):
                     self._wake_later(now_ms, driver)
                 else:

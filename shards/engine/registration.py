@@ -7,11 +7,11 @@ from typing import Final
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.surroundings import RandomSource
 from quorate.shards.replica.system.node_labels import Labels, whole_labels
-from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
+from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, InitialCluster
 from quorate.shards.replica.system.records import bootstrap_record, member_record, node_record
 from quorate.shards.replica.system.state import NodeState
 
@@ -34,7 +34,7 @@ class Registration:
         self._settings: Final = context.settings
         self._random: Final = random
         self._send_request: Final = send_request
-        self._initial: Founding | None = None
+        self._initial: InitialCluster | None = None
         """The agreement of the initial members, if this process knows it."""
         self._own: NodeInfo | None = None
         self._labels: tuple[tuple[str, str], ...] | None = None
@@ -43,7 +43,7 @@ class Registration:
         self._bootstrap_ticks = 0
         """Ticks since this node leads group 0 of a cluster that has not formed yet."""
 
-    def form(self, initial: Founding) -> None:
+    def form(self, initial: InitialCluster) -> None:
         """Takes the initial members' agreement, which this node logs if it is the first leader of group 0."""
         self._initial = initial
 
@@ -84,7 +84,7 @@ class Registration:
             if initial.level != LEVEL_UNKNOWN or self._bootstrap_ticks > BOOTSTRAP_PATIENCE_TICKS:
                 self._log(self._bootstrap_record(initial))
 
-    def _bootstrap_record(self, initial: Founding) -> bytes:
+    def _bootstrap_record(self, initial: InitialCluster) -> bytes:
         cluster_id = self._settings.cluster_id or self._random.randbytes(16)
         salt = self._settings.salt or self._random.randbytes(16)
         return bootstrap_record(

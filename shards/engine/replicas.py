@@ -17,14 +17,14 @@ from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Config, ReplicaId
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.elections import PREFERRED_MS
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.timers import TimerScheduler
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, Store, StoredReplica
 from quorate.shards.replica.interfaces.surroundings import Clock, RandomSource
 from quorate.shards.replica.system.orderings import open_replica
-from quorate.shards.replica.system.placement import Founding, MissingReplica, Placement
+from quorate.shards.replica.system.placement import InitialCluster, MissingReplica, Placement
 from quorate.shards.storage.store.store_writer import StoreWriter
 
 _LIMITS: Final = ApplierLimits()
@@ -78,7 +78,7 @@ class Replicas:
                 self.placement.refresh(driver.applier)
         return replicas
 
-    def form(self, initial: Founding) -> None:
+    def form(self, initial: InitialCluster) -> None:
         """Creates this node's replica of group 0 when the cluster is bootstrapped. Does nothing if it
         exists."""
         stored = self.placement.form(initial)

@@ -16,12 +16,12 @@ from quorate.shards.engine.admin.observing import Observation
 from quorate.shards.engine.admin.pending_requests import UnderWay
 from quorate.shards.engine.admin.status import Status
 from quorate.shards.engine.background import Jobs
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.dispatch import Dispatch
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.engine.routing import Routing
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.watches.node_watches import NodeWatches
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.surroundings import Process
 from quorate.shards.replica.messages.wire import SectionKind

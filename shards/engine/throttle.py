@@ -75,7 +75,7 @@ class Throttle:
             self._pace(now_ms, ticket, is_full=is_full)
         if ticket.node is not None and now_ms >= ticket.began_ms + LINGER_MS:
             return True  # The node may be gone again, or needs a snapshot.
-        return driver.is_resting or (ticket.served_ms > 0 and now_ms >= ticket.served_ms + LINGER_MS)
+        return driver.is_quiesced or (ticket.served_ms > 0 and now_ms >= ticket.served_ms + LINGER_MS)
 
     def _pace(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> None:
         """Adapts the limit to the time that a group needed. Tickets from before the last change tell nothing

@@ -47,7 +47,7 @@ from quorate.shards.engine.access.control import DENIED
 from quorate.shards.engine.access.standing import BAD_TOKEN, Cause, Denial
 from quorate.shards.frontends.gate.connection_limits import UNREAD_BYTES_MAX, UNREAD_S
 from quorate.shards.frontends.gate.door import Door, Entrance, Visit
-from quorate.shards.frontends.gate.gate import ITSELF, Denied
+from quorate.shards.frontends.gate.gate import LOCAL_CALLER, Denied
 from quorate.shards.frontends.gate.on_behalf import introduced
 from quorate.shards.logs import log
 from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
@@ -221,7 +221,7 @@ class ClientServer:
                 for _ in range(DISMISSED_AT_ONCE):
                     self._close(waiting.pop())
 
-    def connect(self, caller: Caller = ITSELF) -> ByteLink:
+    def connect(self, caller: Caller = LOCAL_CALLER) -> ByteLink:
         """Opens a connection inside this process, without a network, and returns the client's end. Raises
         ConnectionRefusedError if the server is not running. ``caller``: for whom; may do everything by
         default."""
@@ -241,7 +241,7 @@ class ClientServer:
             raise ConnectionRefusedError("the node is not running")
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(connected))
         limit_silence(stream)
-        self._serve_inside(self._link(stream, self._transfer), ITSELF)
+        self._serve_inside(self._link(stream, self._transfer), LOCAL_CALLER)
 
     def _link(self, stream: Any, transfer: Transfer) -> SocketLink:
         link = SocketLink(

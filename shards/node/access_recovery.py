@@ -16,7 +16,7 @@ import trio
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.shards.engine.access.audit import Outcome
-from quorate.shards.frontends.gate.gate import ITSELF, Gate
+from quorate.shards.frontends.gate.gate import LOCAL_CALLER, Gate
 from quorate.shards.logs import log
 from quorate.shards.replica.system.access import ADMIN_ROLE, Token
 from quorate.shards.replica.system.records import token_record, user_record
@@ -87,5 +87,5 @@ async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
         if code != Code.OK:
             return False
     log.warning("a token from this machine makes its owner an administrator", user=token.user, token=token.id)
-    gate.audit.note(ITSELF, "access-recover", f"token {token.id} of {token.user}", Outcome.DONE)
+    gate.audit.note(LOCAL_CALLER, "access-recover", f"token {token.id} of {token.user}", Outcome.DONE)
     return True

@@ -168,7 +168,7 @@ def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_initial_m
             "snapshot save`, and `quorate snapshot restore --ordering`",
             ordering=ordering_of(state), asked=config.ordering,
         )
-    if not is_initial_member or state.founders or state.founded_groups != state.next_group - 1:
+    if not is_initial_member or state.initial_replicas or state.initial_groups != state.next_group - 1:
         return  # The other options describe only the initial members and their groups.
     groups = [info for group, info in shard_map.groups.items() if group != SYSTEM_GROUP]
     if len(groups) != config.groups:

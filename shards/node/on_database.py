@@ -37,7 +37,7 @@ from quorate.shards.runtime.process.config import (
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 from quorate.shards.storage.database.cache import CacheDirectory
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.full_disk import FullDisk
 from quorate.shards.storage.database.journal import Incompatible, Record, Refused, finish
 from quorate.shards.storage.database.migration import Migration
@@ -79,7 +79,7 @@ async def run_on_database(
             cache = opened.enter_context(closing(CacheDirectory(database.cache, sizes)))
         except (DirectoryRefused, StoreFailed) as error:
             raise (DirectoryInUse if isinstance(error, InUse) else StartError)(str(error)) from error
-        connection = opened.enter_context(closing(Connection(database.url, database.takeover_s)))
+        connection = opened.enter_context(closing(DatabaseConnection(database.url, database.takeover_s)))
         host = _Host(cache)
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)

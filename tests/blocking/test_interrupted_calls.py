@@ -18,7 +18,7 @@ import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.router.blocking.calls import Call
-from quorate.router.blocking.connection import ClientThread
+from quorate.router.blocking.client_thread import ClientThread
 from quorate.router.blocking.waits import Flag
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S

@@ -17,7 +17,7 @@ import pytest
 import quorate.blocking
 from quorate import ClusterMismatch, SessionLost
 from quorate.primitives.types.map import handle_cached
-from quorate.router.blocking import connection
+from quorate.router.blocking import client_thread
 from quorate.testing import cluster
 from tests.blocking.test_processes import finish, start
 from tests.helpers.devprocess import environment, free_port
@@ -39,7 +39,7 @@ import gc
 def dropped(use):
     own = quorate.blocking.connect()
     use(own)
-    thread = own._sessions.connection._thread
+    thread = own._sessions.thread._thread
     del own
     gc.collect()
     return thread
@@ -190,7 +190,7 @@ check()
 
 
 def test_closing_lets_submitted_writes_finish(node, client, monkeypatch):
-    monkeypatch.setattr(connection, "FINISH_SECONDS", GUARD_S)
+    monkeypatch.setattr(client_thread, "FINISH_SECONDS", GUARD_S)
     with quorate.blocking.connect(node.url) as new:
         new.submit(new.queue("never filled").take)
         for _ in range(10):
@@ -235,7 +235,7 @@ def test_validators_see_the_context_variables_of_their_caller(client):
 
 
 def test_a_timeout_ends_and_the_client_lives_whatever_a_callback_does(client, monkeypatch, caplog):
-    monkeypatch.setattr(connection, "BUSY_SECONDS", 0.05)
+    monkeypatch.setattr(client_thread, "BUSY_SECONDS", 0.05)
     queue, lock, entered, leave = client.queue("busy thread"), client.lock("busy"), Event(), Event()
     client.submit(queue.take).add_done_callback(lambda _: (entered.set(), leave.wait(GUARD_S), sys.exit()))
     client.submit(queue.offer, 1)

@@ -15,14 +15,14 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 
 GROUP = GroupId(1)
 NODES = (1, 2, 3)
 SETTINGS = EngineSettings(
     flush_interval_ms=20, log_cut_interval_ms=20, log_tail_entries=3, snapshot_part_bytes=20_000,
     snapshot_window_bytes=60_000, snapshot_bytes_a_second=1 << 30, snapshot_silence_ms=2000,
-    raft=Config(tail_bytes_max=1, rests=True),
+    raft=Config(tail_bytes_max=1, quiesces=True),
 )
 
 
@@ -60,7 +60,7 @@ class Engines:
         self._boots = 0
         self._registered = 0
         infos = [NodeInfo(NodeId(n), f"n{n}", f"c{n}:1", f"p{n}:1", bytes([n]) * 16) for n in nodes]
-        self._founding = Founding(tuple(infos), groups, replicas)
+        self._founding = InitialCluster(tuple(infos), groups, replicas)
         for node in nodes:
             self.start(node)
         self.run(3000)

@@ -13,7 +13,7 @@ from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, sections
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
 NETWORK_MS = 0.3
@@ -59,7 +59,7 @@ class SlowNodes:
         self._wakes_ms = dict.fromkeys(NODES, 0.0)
         self._boots = self._events = 0
         infos = [NodeInfo(node, f"n{node}", f"c{node}:1", f"p{node}:1", bytes([node]) * 16) for node in NODES]
-        self._founding = Founding(tuple(infos), groups, len(NODES))
+        self._founding = InitialCluster(tuple(infos), groups, len(NODES))
 
     def start(self, *nodes: NodeId) -> None:
         """Starts nodes from their disks."""

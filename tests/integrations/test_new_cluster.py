@@ -179,7 +179,7 @@ def test_the_replaced_client_is_closed_and_threads_share_one_new_client(system: 
     assert new is not old
     with pytest.raises(ClientClosed, match="another cluster"):
         old.exists("visits")
-    wait_until(lambda: not old._sessions.connection._thread.is_alive())
+    wait_until(lambda: not old._sessions.thread._thread.is_alive())
 
 
 def test_a_task_that_runs_through_the_restart_returns_its_result_to_the_call_that_waits(

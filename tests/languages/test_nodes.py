@@ -11,8 +11,9 @@ import pytest
 import quorate.testing
 from quorate.ops.cli.app import run
 from quorate.ops.cli.exits import Failure
-from quorate.ops.nodes.config import Options, settings
+from quorate.ops.nodes.config import settings
 from quorate.ops.nodes.dev import create_certificates
+from quorate.ops.nodes.options import Options
 from quorate.ops.testing.cluster import Cluster
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import Api, Failed

@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from quorate.router.client.client import Client, attach
-from quorate.shards.replica.system.hosts import computer_of, process_name, suffix_of
+from quorate.shards.replica.system.hosts import host_of_node, process_name, suffix_of
 from tests.operators.site import CLIENT_PORT, Host, Ran, Site
 
 START_S: Final = 20.0
@@ -47,7 +47,7 @@ class Hosts:
 
     def find(self, node: str) -> tuple[Host, int]:
         """The host of a node, and the number of its process."""
-        return self.all[computer_of(node)], int(suffix_of(node) or 1)
+        return self.all[host_of_node(node)], int(suffix_of(node) or 1)
 
     # --- Commands -------------------------------------------------------------------------------------
 

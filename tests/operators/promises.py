@@ -11,7 +11,7 @@ import trio
 
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.admin import retry_refused
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 from tests.operators.hosts import Hosts
 from tests.operators.site import Broken
 
@@ -104,8 +104,8 @@ async def check_placement(hosts: Hosts, version: int) -> None:
 
 def _misplacement(voters: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]) -> str:
     zones = {node["name"]: node["labels"].get("zone", "") for node in nodes}
-    active = {computer_of(node["name"]) for node in nodes if node["state"] == "active"}
-    used = [computer_of(node["name"]) for node in voters if node["state"] != "lost"]
+    active = {host_of_node(node["name"]) for node in nodes if node["state"] == "active"}
+    used = [host_of_node(node["name"]) for node in voters if node["state"] != "lost"]
     if len(set(used)) < len(used):
         return "two voters on one host"
     if len(used) < min(REPLICAS, len(active)):

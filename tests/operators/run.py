@@ -17,7 +17,7 @@ from quorate.bench.verify.streams.run import logged
 from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
 from quorate.bench.verify.world.clock import Seed, Trace
 from quorate.ops.cli.exits import leaf
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 from tests.operators import advice
 from tests.operators.hosts import Hosts
@@ -174,7 +174,7 @@ class Operator:
         """Stops a host to check promise 2: always if something is amiss, else sometimes. Returns whether it
         did."""
         hosts = self._hosts
-        members = sorted({computer_of(node["name"]) for node in look.status["nodes"]} & hosts.all.keys())
+        members = sorted({host_of_node(node["name"]) for node in look.status["nodes"]} & hosts.all.keys())
         others = [name for name in members if not any(name in pair for pair in hosts.cuts)]
         is_amiss = len(others) < len(members) or not all(map(hosts.site.is_running, members))
         if not others or not (is_amiss or self._random.random() < 0.3):
@@ -184,7 +184,7 @@ class Operator:
 
     async def _drop_removed(self, look: Look) -> bool:
         """Gives up the hosts that have left. Returns whether the others are exactly the members."""
-        hosts, names = self._hosts, {computer_of(node["name"]) for node in look.status["nodes"]}
+        hosts, names = self._hosts, {host_of_node(node["name"]) for node in look.status["nodes"]}
         for name in sorted(hosts.leaving - names):
             await hosts.drop(name)
         for host in [host for host in hosts.all.values() if host.name not in names]:

@@ -5,7 +5,7 @@ import os
 
 import psycopg
 
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import Record, finish
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import new_schema
@@ -62,7 +62,9 @@ class Journals(contextlib.ExitStack):
         founder.journal.connection.disconnect()
 
     def pen(self, url=None, patience_s=GUARD_S):
-        connection = self.enter_context(contextlib.closing(Connection(url or self.server.url, patience_s)))
+        connection = self.enter_context(
+            contextlib.closing(DatabaseConnection(url or self.server.url, patience_s))
+        )
         return Pen(PostgresJournal(connection, self.schema))
 
     def session(self, name="test"):

@@ -13,7 +13,7 @@ from quorate.bench.verify.postgres.server import OWNER, PASSWORD, url_of
 from quorate.ops.cli import app
 from quorate.ops.nodes import database_trial
 from quorate.ops.nodes.database_fitness import Commits, Database, Receiver, judge
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import Record, finish
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import a_server
@@ -161,7 +161,7 @@ def wait_for(server, names):
 
 @pytest.mark.cluster
 def test_a_check_measures_commits_and_leaves_the_clusters_schema_alone(server, check):
-    with contextlib.closing(Connection(server.url, GUARD_S)) as connection:
+    with contextlib.closing(DatabaseConnection(server.url, GUARD_S)) as connection:
         finish(PostgresJournal(connection, "quorate").create(Record(1, bytes(16), bytes(16), 1, 1)))
     state = "SELECT nspname FROM pg_namespace ORDER BY 1; TABLE quorate.journal; TABLE quorate.processes"
     before = server.sql(state)

@@ -12,7 +12,7 @@ import quorate.blocking
 from quorate.bench.verify.postgres import pooler
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import OWNER, PASSWORD, unprivileged, url_of
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError, Refused
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
@@ -25,7 +25,7 @@ FOR_EVER = f"?connect_timeout={10 * GUARD_S:.0f}"
 
 
 def connect(url):
-    return closing(Connection(url, 10 * GUARD_S))
+    return closing(DatabaseConnection(url, 10 * GUARD_S))
 
 
 def port_of(connection):

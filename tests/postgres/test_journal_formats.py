@@ -10,7 +10,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import FORMAT, finish, objection
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.compat import everything, types_of_level_3
@@ -27,7 +27,7 @@ def dump_of(number):
 
 
 def look_at(server, schema):
-    with closing(Connection(server.url, GUARD_S)) as connection:
+    with closing(DatabaseConnection(server.url, GUARD_S)) as connection:
         return finish(PostgresJournal(connection, schema).look())
 
 

@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from quorate.ops.cli import app
-from quorate.shards.storage.database.connection import Connection
+from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError
 from quorate.shards.storage.database.url import BadUrl, parse_url
 from tests.helpers.chance import SEED
@@ -59,7 +59,7 @@ def is_at(url, port):
 def test_neither_a_refusal_nor_the_name_of_the_place_has_the_password():
     for url in misspelt(5432, 5000):
         try:
-            with closing(Connection(url, GUARD_S)) as connection:
+            with closing(DatabaseConnection(url, GUARD_S)) as connection:
                 shown = connection.place
         except BadUrl as error:
             shown = str(error)
@@ -71,7 +71,7 @@ def test_no_error_of_a_server_shows_the_password(server):
     for url in set(misspelt(server.port, 300)):
         try:
             if is_at(url, server.port):
-                with closing(Connection(url, GUARD_S)) as connection:
+                with closing(DatabaseConnection(url, GUARD_S)) as connection:
                     connection.run(b"SELECT")
         except (BadUrl, JournalError) as error:
             failed += isinstance(error, JournalError)

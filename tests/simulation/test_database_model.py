@@ -32,11 +32,11 @@ def without_times(look):
 @pytest.mark.long("laboratory")
 def test_the_model_takes_keeps_and_frees_the_same_records_as_postgres():
     pytest.importorskip("psycopg")
-    from quorate.shards.storage.database.connection import Connection
+    from quorate.shards.storage.database.connection import DatabaseConnection
     from quorate.shards.storage.database.postgres import PostgresJournal
 
     random, model, began, refused = Random(SEED), Server(Heap()), 1, 0
-    with a_server() as server, closing(Connection(server.url, GUARD_S)) as connection:
+    with a_server() as server, closing(DatabaseConnection(server.url, GUARD_S)) as connection:
         real = PostgresJournal(connection, "model")
         first = Record(1, random.randbytes(16), CLUSTER, 1, 1, b"a")
         finish(real.create(first))

@@ -25,12 +25,12 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Store
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 
 NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
-FOUNDING: Final = Founding(
+FOUNDING: Final = InitialCluster(
     tuple(NodeInfo(node, f"n{node}", ADDRESS, ADDRESS, bytes((node,)) * 16) for node in NODES),
     GROUPS, len(NODES), together=True, level=LEVEL,
 )

@@ -69,7 +69,7 @@ from quorate.shards.node.platform import SystemClock
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.system.placement import Founding, machines_of
+from quorate.shards.replica.system.placement import InitialCluster, machines_of
 from quorate.shards.storage.store.batch import RocksBatch
 from quorate.shards.storage.store.layout import STATE_PREFIX
 
@@ -457,7 +457,7 @@ class SingleNode:
             settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
         )
         self.engine.start()
-        self.engine.form(Founding((node,), 1, 1, level=LEVEL))
+        self.engine.form(InitialCluster((node,), 1, 1, level=LEVEL))
         self.engine.client_opened(1, Caller("bench"))
         while not self.engine.ready:
             self._now_ms += 10

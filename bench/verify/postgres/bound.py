@@ -99,16 +99,19 @@ class _Gauge:
         self._ended.result()
 
     async def _run(self) -> None:
-        from quorate.shards.storage.database.connection import Connection  # It needs the extra ``postgres``.
+        from quorate.shards.storage.database.connection import (
+            DatabaseConnection,  # It needs the extra ``postgres``.
+        )
 
         last_base, seq, store_bytes, growth = 1, 0, 0, Growth()
-        with closing(Connection(self._server.url, TURN_S)) as database:
+        with closing(DatabaseConnection(self._server.url, TURN_S)) as database:
             async with connect(self._url) as client:
                 while not self._is_over.is_set():
                     [row] = await trio.to_thread.run_sync(database.run, _SIZE.format(seq=seq).encode())
                     size, seq, base, entered = (int(one or 0) for one in row)
                     self.entered_bytes += entered
-                    growth.note(round(1000 * time.monotonic()), self.entered_bytes, size)
+                    growth.entered_bytes += entered
+                    growth.note(round(1000 * time.monotonic()), size)
                     if (began := self._dump_began) is not None:
                         self._dumped_bytes = max(self._dumped_bytes, self.entered_bytes - began)
                     if base != last_base:

@@ -75,10 +75,12 @@ class Neighbours:
         return dump
 
     def _order(self, url: str) -> int:
-        from quorate.shards.storage.database.connection import Connection  # It needs the extra ``postgres``.
+        from quorate.shards.storage.database.connection import (
+            DatabaseConnection,  # It needs the extra ``postgres``.
+        )
 
         count = 0
-        with closing(Connection(url, WAIT_SECONDS)) as connection:
+        with closing(DatabaseConnection(url, WAIT_SECONDS)) as connection:
             while not (count and self._is_over.wait(_PAUSE_S)):
                 count += 1
                 connection.run(f"INSERT INTO orders VALUES ({count})".encode())

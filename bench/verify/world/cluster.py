@@ -29,7 +29,7 @@ from quorate.shards.replica.messages.wire import SectionKind
 from quorate.shards.replica.system import levels
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.orderings import RAFT
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import ClusterState
 
@@ -51,7 +51,9 @@ class Cluster(Hosts[bytes, SimNode]):
         machines that all nodes have."""
         super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
         infos = tuple(_info(node) for node in self.nodes)
-        self.founding: Final = Founding(infos, groups, replicas, level=release.highest, ordering=ordering)
+        self.founding: Final = InitialCluster(
+            infos, groups, replicas, level=release.highest, ordering=ordering
+        )
         self.releases: Final = dict.fromkeys(self.nodes, release)
         """The levels that each node's release knows."""
         self.ledgers: Final = Ledgers(self.disks)
@@ -342,13 +344,13 @@ def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSe
     return replace(_settings(seed.stream("settings"), seed.stream("rest").random() < 0.8), machines=machines)
 
 
-def _settings(random: Random, rests: bool) -> EngineSettings:
-    """Small limits in most runs, so that logs are cut and snapshots sent within seconds. ``rests``: whether
-    groups may rest."""
+def _settings(random: Random, quiesces: bool) -> EngineSettings:
+    """Small limits in most runs, so that logs are cut and snapshots sent within seconds. ``quiesces``:
+    whether groups may rest."""
     if random.random() < 0.2:
-        return EngineSettings(raft=Config(rests=rests))
+        return EngineSettings(raft=Config(quiesces=quiesces))
     return EngineSettings(
-        raft=Config(tail_bytes_max=random.choice((1, 2000, 1 << 20)), rests=rests),
+        raft=Config(tail_bytes_max=random.choice((1, 2000, 1 << 20)), quiesces=quiesces),
         flush_interval_ms=100, flush_slice_bytes=1,
         log_cut_interval_ms=random.choice((20, 200)), log_tail_entries=random.choice((0, 3, 30)),
         log_tail_bytes=random.choice((100, 10_000)), log_held_bytes=random.choice((2000, 1 << 20)),

@@ -18,7 +18,7 @@ from quorate.shards.frontends.monitoring.dashboard.health import longest_part
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.observer import Observer, clients_of
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 
 SLOW_MAX: Final = 10
 """The latest slow calls."""
@@ -166,7 +166,7 @@ class Condition:
 
 def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
     """The groups that have too few hosts to lose one."""
-    hosts = {node["node"]: computer_of(node["name"]) for node in nodes}
+    hosts = {node["node"]: host_of_node(node["name"]) for node in nodes}
     return [
         group for group, its in sorted(replicas.items())
         if len({hosts.get(node) for node in its}) < HOSTS_MIN
@@ -222,9 +222,9 @@ def title(status: JudgedStatus) -> str:
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = running(status), groups - len(status["led"]["leaderless"])
     members = f"{len(up)} of {len(nodes)} nodes up"
-    hosts = {computer_of(node["name"]) for node in nodes}
+    hosts = {host_of_node(node["name"]) for node in nodes}
     if len(hosts) < len(nodes):
-        present = {computer_of(node["name"]) for node in up}
+        present = {host_of_node(node["name"]) for node in up}
         members = f"{len(present)} of {len(hosts)} hosts and {members}"
     if "database" in status:
         name, count = status["database"]["name"], status["database"]["standbys"]

@@ -10,8 +10,9 @@ from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Positive
 from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.program import App, Parameter
-from quorate.ops.nodes.config import Address, Options, parse_address
 from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.hosts import Address, parse_address
+from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.own_address import own_address
 
 app: Final = App("kubernetes", help="Run nodes and clusters in Kubernetes.")

@@ -20,8 +20,8 @@ from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
 from quorate.ops.commands.cluster.columns import PROCESSES, process_rows
-from quorate.ops.nodes.config import Address, check_node_name
-from quorate.ops.nodes.hosts import host_of
+from quorate.ops.nodes.hosts import Address, host_of
+from quorate.ops.nodes.options import check_node_name
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.client.client import Client
@@ -29,7 +29,7 @@ from quorate.router.tls.certificates import Tls
 from quorate.router.wire.answers import Cluster, ClusterMember, MemberChange
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.engine.balancing.nodes import ZONE
-from quorate.shards.replica.system.hosts import computer_of, suffix_of
+from quorate.shards.replica.system.hosts import host_of_node, suffix_of
 from quorate.shards.replica.system.node_labels import set_by_users
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
@@ -159,7 +159,7 @@ def _joining(common: CommonOptions, nodes: Sequence[ClusterMember], name: str, c
     """The command that starts a new node of the cluster."""
     credentials, host = common.credentials(), split_address(client)[0]
     tls = [] if credentials is None else _certificate(credentials.files, name, host)
-    nodes = [node for node in nodes if computer_of(node["name"]) == node["name"]]
+    nodes = [node for node in nodes if host_of_node(node["name"]) == node["name"]]
     members = [node["peer"] for node in nodes if node["connected"] and node["name"] != name]
     reached = [Address(*split_address(one)) for one in members]
     if len(nodes) == 1 and reached and not reached[0].port:
@@ -253,7 +253,7 @@ async def replace(
                 "are lost for good, see `quorate recover --help`"
             )
         if successor is None and (directory := suffix_of(found["name"])):
-            first = computer_of(found["name"])
+            first = host_of_node(found["name"])
             notice(
                 f"move {directory} out of the data directory of {first}, if it is still there; the "
                 f"process then joins anew, unless {first} now has fewer --processes"
@@ -305,7 +305,7 @@ async def _raft_cluster(client: Client, operation: str) -> Cluster:
 
 def _warn(cluster: Cluster, leaving: int, arriving: int = 0) -> None:
     """Warns on standard error if the cluster survives fewer failures without a node."""
-    nodes = [node for node in cluster["nodes"] if computer_of(node["name"]) == node["name"]]
+    nodes = [node for node in cluster["nodes"] if host_of_node(node["name"]) == node["name"]]
     if all(node["node"] != leaving for node in nodes):
         return  # Its host stays.
     keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
@@ -333,7 +333,7 @@ def _find(cluster: Cluster, text: str) -> ClusterMember:
 
 def _with_processes(cluster: Cluster, first: ClusterMember) -> set[int]:
     """The number of a node, and those of the other processes of its ``serve``."""
-    others = {one["node"] for one in cluster["nodes"] if computer_of(one["name"]) == first["name"]}
+    others = {one["node"] for one in cluster["nodes"] if host_of_node(one["name"]) == first["name"]}
     return others | {first["node"]}
 
 

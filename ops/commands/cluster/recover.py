@@ -24,7 +24,7 @@ from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP
 from quorate.router.lineage import successor_id
 from quorate.shards.node.offline.recovering import Remains, Survivor, read_state, sole_admission
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.runtime.process.config import StartError, load_machines
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
 from quorate.shards.storage.store.directory import (
@@ -150,7 +150,7 @@ class _Host:
         if self.first is None and not self.further:
             raise Failure(f"no store in {data} is whole: {_ELSEWHERE}")
         any_name = (self.first or next(iter(self.further.values())))[0].name
-        self.name: Final = computer_of(any_name)
+        self.name: Final = host_of_node(any_name)
         if self.first is not None and any_name != self.name:
             raise Failure(
                 f"{any_name} is a further process: name the --data of {self.name}, even if its own store is "

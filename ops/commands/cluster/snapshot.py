@@ -15,8 +15,8 @@ from quorate.ops.cli.output import Answer, Format, Row, write_result
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.columns import moment
-from quorate.ops.nodes.config import GROUPS_MAX, OrderingName, check_node_name
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
+from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
 from quorate.ops.commands.tools.check import progress_notices
 from quorate.ops.nodes import database_fitness
-from quorate.ops.nodes.config import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
 from quorate.ops.nodes.database import DatabaseUrl, check_url
 from quorate.ops.nodes.fitness import Finding, judge, measure
+from quorate.ops.nodes.options import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
 
 Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]

@@ -65,7 +65,7 @@ from quorate.shards.engine.access.guard import (
 )
 from quorate.shards.engine.access.standing import REMEDY, denial_of, grants_of
 from quorate.shards.engine.access.subjects import NameQuestions, Subjects, Waiting
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.requests import Origin, Route, SendRequest
 from quorate.shards.replica.system.access import ANY_TYPE, NO_ACCESS, RIGHTS, Access, Right, right_for_all
 

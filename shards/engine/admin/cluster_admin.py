@@ -26,7 +26,7 @@ from quorate.shards.engine.balancing.planner import place_new_group, replicas_wa
 from quorate.shards.engine.balancing.preview import whole_plan
 from quorate.shards.engine.balancing.slots import EVEN, emptied_groups, slots_left
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.replica.system.hosts import computer_of, suffix_of, with_its_processes
+from quorate.shards.replica.system.hosts import host_of_node, suffix_of, with_its_processes
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.levels import Levels, obstacle_to_level
 from quorate.shards.replica.system.quotas import KINDS, Kind, quota_records, quotas, reached
@@ -211,7 +211,7 @@ class ClusterAdministration:
         name = cluster.shard_map.nodes[member.node].name
         if suffix_of(name):
             raise Refusal(
-                f"{name} is a process of {computer_of(name)}: restart that with fewer --processes, or run "
+                f"{name} is a process of {host_of_node(name)}: restart that with fewer --processes, or run "
                 f"`quorate member replace {name}` if the directory of {name} is lost"
             )
         whole = with_its_processes(cluster, member)
@@ -241,9 +241,9 @@ class ClusterAdministration:
         ]
         if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
-        staying = {computer_of(nodes[node].name) for node in others}
+        staying = {host_of_node(nodes[node].name) for node in others}
         down = [nodes[node].name for node in others if not self._is_up(node)]
-        connected = staying - {computer_of(one) for one in down}
+        connected = staying - {host_of_node(one) for one in down}
         wanted = min(replicas_wanted(cluster), len(staying))
         if len(connected) <= wanted // 2:
             raise Refusal(f"{', '.join(down)} cannot be reached: without {name}, groups would have no quorum")
@@ -268,7 +268,7 @@ class ClusterAdministration:
         records: list[bytes] = []
         if is_up and suffix_of(name):
             raise Refusal(
-                f"{name} is a running process of {computer_of(name)}: replace that as a whole, or stop it, "
+                f"{name} is a running process of {host_of_node(name)}: replace that as a whole, or stop it, "
                 f"move {suffix_of(name)} out of its data directory, and keep it until all is healthy"
             )
         if arguments[1]:

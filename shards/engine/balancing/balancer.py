@@ -15,7 +15,7 @@ from quorate.shards.engine.balancing.planner import plan_members
 from quorate.shards.engine.balancing.reports import Reporter, decode_report
 from quorate.shards.engine.balancing.slots import SlotPlanner
 from quorate.shards.engine.balancing.steps import Limits, Observations, Step
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.messages.wire import SectionKind, section

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole
 
 ZONE: Final = "zone"
@@ -25,7 +25,7 @@ class NodeUse:
     ) -> None:
         self.id: Final = node
         self.name: Final = name
-        self.host: Final = computer_of(name)
+        self.host: Final = host_of_node(name)
         self.neighbours: list[NodeId] = []
         """The other nodes of its host."""
         self.state: Final = state
@@ -53,7 +53,7 @@ def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
     hosts: dict[str, list[NodeUse]] = {}
     for member in state.members.values():
         name, is_up = state.shard_map.nodes[member.node].name, member.node not in seen.away_s
-        zone = zones.get(computer_of(name), zones[name])
+        zone = zones.get(host_of_node(name), zones[name])
         use = found[member.node] = NodeUse(
             member.node, name, member.state, member.takes_over, zone, is_up=is_up
         )

@@ -19,7 +19,7 @@ from quorate.shards.engine.balancing.majorities import without_majority
 from quorate.shards.engine.balancing.nodes import Candidates, NodeUse, barred, uses_of
 from quorate.shards.engine.balancing.slots import SlotPlanner
 from quorate.shards.engine.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
-from quorate.shards.replica.system.hosts import computer_of, members_by_host
+from quorate.shards.replica.system.hosts import host_of_node, members_by_host
 from quorate.shards.replica.system.records import forget_record, member_record, place_record
 from quorate.shards.replica.system.state import (
     REPLICAS_DEFAULT,
@@ -73,12 +73,12 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
             reason = f"{name} had left group 0 when its removal was cancelled, so it is removed after all"
             steps.append(Step(member_record(member, member._replace(state=NodeState.LOST)), reason))
             continue
-        if member.state == NodeState.ACTIVE and computer_of(name) not in staying:
-            reason = f"{name} leaves with {computer_of(name)}"
+        if member.state == NodeState.ACTIVE and host_of_node(name) not in staying:
+            reason = f"{name} leaves with {host_of_node(name)}"
             steps.append(Step(member_record(member, member._replace(state=NodeState.LEAVING)), reason))
             continue
         # A spare takes over from a whole host, which its first node stands for.
-        whole = hosts[name] if spares and computer_of(name) == name else []
+        whole = hosts[name] if spares and host_of_node(name) == name else []
         if whole and member.state == NodeState.ACTIVE:
             is_due = all(seen.away_s.get(one.node, 0) >= after_s for one in whole)
             if is_due and not _groups_needing(state, seen, {one.node for one in whole}):

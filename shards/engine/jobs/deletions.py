@@ -22,7 +22,7 @@ from quorate.primitives.wire.records import (
     encode_finish_deletion,
 )
 from quorate.router.slots import slot_of_partition
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
 

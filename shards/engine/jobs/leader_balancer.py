@@ -20,7 +20,7 @@ from collections.abc import Callable, Container
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
 

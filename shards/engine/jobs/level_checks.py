@@ -14,7 +14,7 @@ from quorate.primitives.host.catalog import lookup_id_query
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Index
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 

@@ -9,7 +9,7 @@ from quorate.primitives.host.catalog import decode_found, lookup_id_query
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.slots import holds
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.opening import PartitionLookup
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest

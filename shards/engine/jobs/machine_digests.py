@@ -12,7 +12,7 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import encode_compare
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin, SendRequest
 

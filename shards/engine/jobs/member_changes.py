@@ -13,8 +13,8 @@ from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership, ReplicaId
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.leadership import TRANSFER_LAG_ENTRIES
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import GroupId
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.outgoing_moves import MoveSender, OutgoingMove, Phase
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import Origin, SendRequest
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS

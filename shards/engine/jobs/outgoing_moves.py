@@ -45,7 +45,7 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 from quorate.raftgroup.types import Index
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, SendRequest
 from quorate.shards.replica.interfaces.settings import EngineSettings

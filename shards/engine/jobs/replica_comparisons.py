@@ -20,7 +20,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_WINDOWS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import Marker, encode_marker
-from quorate.shards.replica.group.context import NodeContext
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.hashing import PACED, Nonce, StateHash
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest

@@ -19,8 +19,8 @@ from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest

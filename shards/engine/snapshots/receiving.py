@@ -23,6 +23,7 @@ from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import members_of
 from quorate.raftgroup.types import HardState, Index, Membership, Message, ReplicaId, Term
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
     SNAPSHOT_VERSION,
@@ -34,7 +35,6 @@ from quorate.shards.engine.snapshots.wire import (
     decode_rows,
     encode_reply,
 )
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver, SyncWait
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, StoredGroups, StoredReplica

@@ -20,6 +20,7 @@ import xxhash
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
     Part,
@@ -30,7 +31,6 @@ from quorate.shards.engine.snapshots.wire import (
     encode_rows,
     encode_snapshot,
 )
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.store import StateView, StoredGroups
 from quorate.shards.replica.messages.outbox import Outbox

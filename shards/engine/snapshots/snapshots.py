@@ -7,11 +7,11 @@ from typing import Any, Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.backups import Backups
 from quorate.shards.engine.snapshots.receiving import Reopen, SnapshotReceiver
 from quorate.shards.engine.snapshots.sending import SnapshotSender
 from quorate.shards.engine.snapshots.wire import Reply
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import StoredGroups, StoredReplica
 from quorate.shards.storage.store.store_writer import StoreWriter

@@ -21,13 +21,13 @@ from quorate.router.wire.watchframes import (
     decode_watch,
 )
 from quorate.shards.engine.access.clients import Clients
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.watches.group_watches import (
     GroupWatches,
     ServedWatch,
     WatchedPartition,
     ended_frame,
 )
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 from quorate.shards.replica.system.quotas import Over

@@ -61,7 +61,7 @@ class GrpcPort:
         """For the metrics."""
         door, service = self.port.door, self._service
         return GrpcCounts(
-            connections=door.connections, connections_max=door.limits.all, refused=door.refused.crowded,
+            connections=door.connections, connections_max=door.limits.all, refused=door.refused.over_limit,
             failed=door.refused.failed, sessions=len(service.sessions),
             unauthenticated_calls=self.port.unauthenticated_calls + service.unauthenticated_calls,
         )

@@ -53,7 +53,7 @@ from quorate.shards.frontends.etcd.wire.refusals import (
     refusal,
 )
 from quorate.shards.frontends.gate.door import Door
-from quorate.shards.frontends.gate.gate import ITSELF
+from quorate.shards.frontends.gate.gate import LOCAL_CALLER
 from quorate.shards.frontends.gate.refused_clients import RefusedClients
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.link import Direct, Link
@@ -145,7 +145,7 @@ class Gateway:
         self._nursery: trio.Nursery | None = None
         self._usage: Final = ClientUsage(namespace, lambda: node.cluster.settings, gate.audit)
         self._source: Final = Source(
-            self._view, address, namespace, partial(connect, ITSELF), gate=gate, soon=soon
+            self._view, address, namespace, partial(connect, LOCAL_CALLER), gate=gate, soon=soon
         )
         self._feed: Feed | None = None
         self._lines: Lines | None = None
@@ -178,7 +178,7 @@ class Gateway:
 
     async def _follow(self) -> None:
         """Creates the key space, and follows its changes."""
-        async with attach([self._address], partial(self._dial, ITSELF), name="etcd") as client:
+        async with attach([self._address], partial(self._dial, LOCAL_CALLER), name="etcd") as client:
             client.driver.soon = self._soon
             await self._create(self._space(client))
             self._own = self._space(client)

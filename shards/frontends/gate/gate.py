@@ -33,7 +33,7 @@ MISSING_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
     Cause.NO_NEWS, "the node has no news from the cluster's leader, so it does not know the present users"
 )
-ITSELF: Final = Caller("", is_trusted=True)
+LOCAL_CALLER: Final = Caller("", is_trusted=True)
 """A client inside the node's process."""
 
 
@@ -131,7 +131,7 @@ class Gate:
         if self._news is None or self._news.have_come:
             return False
         # Without users there is nothing to miss, so an operator can look at a node that has no leader.
-        return needs_news and bool(access.users) and shown != ITSELF
+        return needs_news and bool(access.users) and shown != LOCAL_CALLER
 
     def _judge(self, shown: Caller, text: str) -> Caller | Denial:
         access, caller = self.access(), shown

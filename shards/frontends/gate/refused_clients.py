@@ -21,10 +21,10 @@ ADDRESSES_MAX: Final = 20
 class RefusedClients:
     """The connections that one node has refused."""
 
-    __slots__ = ("_named", "_named_until", "_unnamed", "_warn_at", "crowded", "failed")
+    __slots__ = ("_named", "_named_until", "_unnamed", "_warn_at", "failed", "over_limit")
 
     def __init__(self) -> None:
-        self.crowded = 0
+        self.over_limit = 0
         """How many were refused because there were too many."""
         self.failed = 0
         """How many failed to show that they may be served."""
@@ -38,11 +38,11 @@ class RefusedClients:
 
     def note_over_limit(self, reason: str) -> None:
         """A connection is refused because there are too many."""
-        self.crowded += 1
+        self.over_limit += 1
         now = trio.current_time()
         if now >= self._warn_at:
             self._warn_at = now + WARNING_S
-            log.warning("too many client connections", reason=reason, refused=self.crowded)
+            log.warning("too many client connections", reason=reason, refused=self.over_limit)
 
     def note_failed(self, host: str, reason: str, user: str = "") -> None:
         """A connection is refused for what the client sent, or did not send."""

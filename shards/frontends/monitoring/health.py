@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
 from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
 
-GROUPS_NAMED_MAX: Final = 8
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
 
 

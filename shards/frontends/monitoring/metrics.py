@@ -77,7 +77,7 @@ class Groups:
             self.sessions += 0 if applier is None else len(applier.sessions)
             self.waiting += applying.waiters.deferred
             self.queued += driver.queued
-            if not driver.is_resting:
+            if not driver.is_quiesced:
                 status = replica.status()
                 for member, match in status.match.items():
                     other = driver.leadership.nodes.get(member)
@@ -401,7 +401,7 @@ FAMILIES: Final = (
     Family(
         "client_connections_refused_total", "counter", (),
         "Connections of clients that were refused because there were too many.",
-        lambda now: _one(now.node.clients.refused.crowded),
+        lambda now: _one(now.node.clients.refused.over_limit),
     ),
     Family(
         "client_connections_failed_total", "counter", (),
@@ -421,7 +421,7 @@ FAMILIES: Final = (
     Family(
         "etcd_connections_refused_total", "counter", ("address",),
         "Connections of clients of etcd that were refused because there were too many.",
-        _of_etcd(lambda clients: clients.refused.crowded),
+        _of_etcd(lambda clients: clients.refused.over_limit),
     ),
     Family(
         "etcd_connections_failed_total", "counter", ("address",),

@@ -42,7 +42,7 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
         "limits": {name: list(resource.getrlimit(limit)) for name, limit in _LIMITS.items()},
         "disk": node.disk(),
         "connections": node.clients.connections,
-        "connections_refused": node.clients.refused.crowded,
+        "connections_refused": node.clients.refused.over_limit,
         "connections_failed": node.clients.refused.failed,
         "watches": node.engine.watches.streams, "watches_lost": node.engine.watches.lost,
         "store_stalled": node.engine.writer.is_stalled,

@@ -9,7 +9,7 @@ from typing import Any, Self
 from weakref import ref
 
 from quorate.router.blocking.client import end_with
-from quorate.router.blocking.connection import Sessions
+from quorate.router.blocking.client_thread import Sessions
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.client import client as async_client
 from quorate.shards.node.embedded import embedding

@@ -44,7 +44,7 @@ class NodeThread:
         had to stop; see :func:`~quorate.shards.node.node.run_node`."""
 
     @property
-    def is_here(self) -> bool:
+    def is_alive(self) -> bool:
         """Whether the thread runs in this process. It does not exist in a forked child."""
         return self._thread.is_alive()
 
@@ -79,7 +79,7 @@ class NodeThread:
     def _call(self, call: Callable[..., object], *arguments: Any) -> None:
         """Runs ``call`` on the node's event loop, soon."""
         token = self._token
-        if token is not None and self.is_here:  # In a forked child this would wake the parent's event loop.
+        if token is not None and self.is_alive:  # In a forked child this would wake the parent's event loop.
             with suppress(trio.RunFinishedError):
                 token.run_sync_soon(call, *arguments)
                 return

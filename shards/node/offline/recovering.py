@@ -44,7 +44,7 @@ from quorate.shards.replica.interfaces.store import (
     StoreDamaged,
     StoredReplica,
 )
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import node_record, recover_record, state_query
@@ -182,7 +182,7 @@ class Survivor:
         state = states[self._sources[SYSTEM_GROUP][0]]
         nodes = [] if state is None else sorted(state.shard_map.nodes.values())
         mine = [
-            one for one in nodes if (computer_of(one.name) == name if is_new else one.store_id == store_id)
+            one for one in nodes if (host_of_node(one.name) == name if is_new else one.store_id == store_id)
         ]
         if state is None or not mine:
             raise StoreDamaged("the cluster has removed this node: begin with another one")

@@ -1,7 +1,7 @@
 """One replica on a node: its log, its state machines, and the requests that wait for either.
 
 ``group_driver.py`` (:class:`GroupDriver`) puts these parts together, and ``groups.py`` has all replicas of a
-node. ``context.py`` has the state that the engine's parts share.
+node.
 
 - ``leadership.py``: who leads, and where the other replicas are
 - ``intake.py``: takes requests. ``admission.py`` validates them, ``opening.py`` opens partitions on first

@@ -95,7 +95,7 @@ class GroupDriver:
         self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
         self.is_halted = False
         """Whether another driver has replaced this one, which then does nothing more."""
-        self.is_resting = False
+        self.is_quiesced = False
         """Whether the engine gives this group no ticks."""
         self.wakes_ms: int | None = None
         """When the engine checks whether a quiesced group has something to expire; None: never."""
@@ -186,7 +186,7 @@ class GroupDriver:
                 if replica == self.replica.leader:
                     self.replica.leader_down()
                     return True
-                return not self.is_resting or (self.leads and not self.may_quiesce(present))
+                return not self.is_quiesced or (self.leads and not self.may_quiesce(present))
         return False
 
     def tell_commit(self) -> None:
@@ -207,7 +207,7 @@ class GroupDriver:
         """Handles the silence of a node that is still connected. Returns whether this group must wake: its
         leader was there, or too few of its replicas are ``present``. One that is awake has its own timeouts.
         """
-        if not self.is_resting or not self.replica.has_leader:
+        if not self.is_quiesced or not self.replica.has_leader:
             return False
         if self.leads:
             return not self.may_quiesce(present)
@@ -220,7 +220,7 @@ class GroupDriver:
         """Handles a sign of life after such a silence. Returns whether this group must wake."""
         if not self.leads:
             return self.leadership.node == node and self.replica.leader_returned()
-        if self.is_resting:
+        if self.is_quiesced:
             for replica, at in self.leadership.nodes.items():
                 if at == node and not self.replica.is_quiesced(replica):
                     self.replica.unreachable(replica)
@@ -484,15 +484,15 @@ class GroupDriver:
 
     def quiesce(self, now_ms: int) -> None:
         """Quiesces the group: the engine gives it no ticks."""
-        self.is_resting = True
+        self.is_quiesced = True
         self.quiesced_since_ms = now_ms
         self._log_time.quiesced()
         self.replica.trim_log_memory(0)
 
     def wake(self, now_ms: int) -> None:
         """Ends the quiescence."""
-        if self.is_resting:
-            self.is_resting = False
+        if self.is_quiesced:
+            self.is_quiesced = False
             if self.leadership.term:
                 self.replica.clock = self._log_time.now_ms(now_ms)
             else:

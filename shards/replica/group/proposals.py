@@ -19,6 +19,7 @@ from collections import deque
 from collections.abc import Callable, Container, Iterator
 from typing import Final
 
+from quorate.primitives.wire.limits import LARGE_BYTES
 from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
@@ -40,7 +41,6 @@ ENTRY_COMMANDS_MAX: Final = 64
 """
 PROPOSALS_MAX: Final = 16384
 PROPOSAL_BYTES_MAX: Final = 64 << 20
-LARGE_BYTES: Final = 8 << 10
 UNCOMMITTED_LARGE_BYTES: Final = 2 << 20
 """While so much is uncommitted, records of ``LARGE_BYTES`` or more stay in the queue."""
 _HELD_MAX: Final = 1024

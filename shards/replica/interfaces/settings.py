@@ -9,7 +9,7 @@ from quorate.raftgroup.types import Config
 
 
 def _raft() -> Config:
-    return Config(rests=True)
+    return Config(quiesces=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ NAME_TAKEN: Final = "was lost, and a new node has taken its name"
 """How the refusal of a replaced node ends. Never change it: directories keep it, and all releases send it."""
 
 
-def computer_of(name: str) -> str:
+def host_of_node(name: str) -> str:
     """The name of the first node on the same host."""
     return name.partition("+")[0]
 
@@ -25,14 +25,14 @@ def process_name(host: str, number: int) -> str:
 
 def suffix_of(name: str) -> str:
     """``+k`` for a host's node *k*, which is also the name of its directory. Empty for the first."""
-    return name.removeprefix(computer_of(name))
+    return name.removeprefix(host_of_node(name))
 
 
 def members_by_host(state: ClusterState) -> dict[str, list[Member]]:
     """All members."""
     found: dict[str, list[Member]] = {}
     for node, member in state.members.items():
-        found.setdefault(computer_of(state.shard_map.nodes[node].name), []).append(member)
+        found.setdefault(host_of_node(state.shard_map.nodes[node].name), []).append(member)
     return found
 
 

@@ -68,7 +68,7 @@ class _Facts(NamedTuple):
     level: int = LEVEL_MIN
     next_node: int = 0
     next_move: int = 1
-    founded_groups: int = 0
+    initial_groups: int = 0
     former_level: int = 0
     """The level before the first one that log entries carry."""
 
@@ -311,9 +311,9 @@ class SystemMachine(Machine):
             return _refused(f"a node would have two replicas of group {group}")
         if not any(one.role == ReplicaRole.VOTER for one in placed):
             return _refused(f"group {group} would have no voter")
-        founders = ctx.table(INITIAL_REPLICAS)
-        if founders.get(U32.pack(group)) is None:
-            founders.put(U32.pack(group), pack([one.replica for one in present]))
+        initial_replicas = ctx.table(INITIAL_REPLICAS)
+        if initial_replicas.get(U32.pack(group)) is None:
+            initial_replicas.put(U32.pack(group), pack([one.replica for one in present]))
         _save_placed(ctx, GroupId(group), tuple(placed))
         _save(ctx, facts._replace(version=facts.version + 1, next_replica=next_replica))
         return OK
@@ -451,7 +451,7 @@ def _counted(ctx: Context, facts: _Facts, level: int) -> _Facts:
         ctx.table(SETTINGS).put(Setting.REPLICAS.encode(), pack([facts.replicas]))
     if len(leaders) == 1 and nodes > 1 and facts.next_group > 2:
         ctx.table(SETTINGS).put(Setting.LEADERS.encode(), pack([Setting.TOGETHER]))
-    return facts._replace(level=level, next_node=next_node, founded_groups=facts.next_group - 1)
+    return facts._replace(level=level, next_node=next_node, initial_groups=facts.next_group - 1)
 
 
 def _facts(view: View) -> _Facts | None:
@@ -563,13 +563,13 @@ class _Reader:
         if known is None or touched is None:
             self.changed = None
             placements = {_group_of(key): _decode_placed(row) for key, row in view.view(GROUPS).scan()}
-            founders = {
+            initial_replicas = {
                 _group_of(key): _initial_replicas_of(row) for key, row in view.view(INITIAL_REPLICAS).scan()
             }
             groups = {group: _info(group, placed) for group, placed in placements.items()}
         else:
             self.changed = frozenset(touched)
-            placements, founders = dict(known.placements), dict(known.founders)
+            placements, initial_replicas = dict(known.placements), dict(known.initial_replicas)
             groups = dict(known.shard_map.groups)
             for group in sorted(touched):
                 placed = _placed(view, group)
@@ -580,9 +580,9 @@ class _Reader:
                     groups.pop(group, None)
                 row = view.view(INITIAL_REPLICAS).get(U32.pack(group))
                 if row is None:
-                    founders.pop(group, None)
+                    initial_replicas.pop(group, None)
                 else:
-                    founders[group] = _initial_replicas_of(row)
+                    initial_replicas[group] = _initial_replicas_of(row)
         self._touched = set()
         nodes = {
             NodeId(node.id): node for node in (_node_of(unpack(row)) for _, row in view.view(NODES).scan())
@@ -610,11 +610,11 @@ class _Reader:
             level=facts.level,
             members={node: _member_of(view, node) for node in nodes},
             placements=placements,
-            founders=founders,
+            initial_replicas=initial_replicas,
             next_replica=facts.next_replica,
             next_group=facts.next_group,
             next_move=facts.next_move,
-            founded_groups=facts.founded_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
+            initial_groups=facts.initial_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
             moves=_moves(view),
             settings=settings,
             next_node=facts.next_node or max(nodes) + 1,

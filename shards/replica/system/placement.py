@@ -25,7 +25,7 @@ LEVEL_UNKNOWN: Final = 0
 _FIRST_EPOCH: Final = 1
 
 
-class Founding(NamedTuple):
+class InitialCluster(NamedTuple):
     """The agreement of a new cluster's initial members. Node ids are 1, 2, … in the order of names."""
 
     nodes: tuple[NodeInfo, ...]
@@ -81,7 +81,7 @@ class Placement:
         self._slots: dict[GroupId, list[int]] = {}
         """The slots that each group got at bootstrap, while replicas are being created."""
 
-    def form(self, initial: Founding) -> StoredReplica:
+    def form(self, initial: InitialCluster) -> StoredReplica:
         """Takes the initial members' agreement, and returns this node's new replica of group 0."""
         self._system_nodes = {ReplicaId(node.id): node.id for node in initial.nodes}
         return _new_replica(SYSTEM_GROUP, ReplicaId(self.node), tuple(self._system_nodes))
@@ -156,10 +156,10 @@ class Placement:
 
     def _first_slots(self, state: ClusterState, group: GroupId) -> list[int]:
         """The slots that the group started with. Those it got or gave away later are in its log."""
-        if not 0 < group <= state.founded_groups:
+        if not 0 < group <= state.initial_groups:
             return []
         if not self._slots:
-            numbers = [GroupId(number) for number in range(1, state.founded_groups + 1)]
+            numbers = [GroupId(number) for number in range(1, state.initial_groups + 1)]
             self._slots = {number: [] for number in numbers}
             for slot, owner in enumerate(rebalance([None] * SLOTS, numbers)):
                 self._slots[owner].append(slot)

@@ -118,13 +118,13 @@ class ClusterState(NamedTuple):
     members: Mapping[NodeId, Member]
     """All nodes of the shard map."""
     placements: Mapping[GroupId, tuple[PlacedReplica, ...]]
-    founders: Mapping[GroupId, tuple[ReplicaId, ...]]
+    initial_replicas: Mapping[GroupId, tuple[ReplicaId, ...]]
     """The replicas that each group started with, for groups whose replicas have changed since."""
     next_replica: int
     """The state knows of no replica from this id on: a node that has one has seen a later state."""
     next_group: int
     next_move: int
-    founded_groups: int
+    initial_groups: int
     """Groups 1 to this one got their slots at bootstrap. Later groups start without any."""
     moves: Mapping[int, SlotMove]
     settings: Mapping[str, Any]
@@ -138,7 +138,7 @@ class ClusterState(NamedTuple):
     def initial_replicas_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
         """The replicas that the group started with. Each of them starts as a voter, all others as learners.
         """
-        found = self.founders.get(group)
+        found = self.initial_replicas.get(group)
         return found or tuple(placed.replica for placed in self.placements[group])
 
 

@@ -28,7 +28,7 @@ from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.messages.wire import PeerFrameKind, frame
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.orderings import RAFT
-from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, Founding
+from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, InitialCluster
 from quorate.shards.runtime.peers.handshake import decode_items
 
 _NO_ADMISSION: Final = (
@@ -359,7 +359,7 @@ class Founder:
         valid."""
         self._stores.pop(name, None)
 
-    def founding(self) -> Founding:
+    def founding(self) -> InitialCluster:
         """The nodes and options of the cluster, once it has formed."""
         stores = dict(self.founding_set)
         if not self.formed:
@@ -372,7 +372,7 @@ class Founder:
         highest = [self.levels[name].highest for name in self._names if name in self.levels]
         level = min(highest) if len(highest) == len(nodes) else LEVEL_UNKNOWN
         started = self._started
-        return Founding(
+        return InitialCluster(
             nodes, started.groups, started.replicas, started.together, level=level, ordering=started.ordering
         )
 

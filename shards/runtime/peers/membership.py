@@ -16,7 +16,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.balancing.majorities import groups_text, without_majority
-from quorate.shards.replica.system.hosts import NAME_TAKEN, computer_of, with_its_processes
+from quorate.shards.replica.system.hosts import NAME_TAKEN, host_of_node, with_its_processes
 from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 from quorate.shards.runtime.peers.handshake import Hello, Refusal, RefusalCode, decode_items
 
@@ -117,13 +117,13 @@ def objection_to_taking_name(state: ClusterState, theirs: Hello, up: Set[NodeId]
 def objection_to_asking(mine: Hello, theirs: Hello) -> Refusal | None:
     """Why a new node must not ask this member to admit it, or None. An older release would take a further
     process for a host of its own."""
-    is_further = computer_of(mine.name) != mine.name and not mine.node
+    is_further = host_of_node(mine.name) != mine.name and not mine.node
     return _NEEDS_LEVEL if is_further and theirs.levels.highest < LEVEL_OF_COMPUTERS else None
 
 
 def _objection_to_process(state: ClusterState, theirs: Hello) -> Refusal | None:
     """Why a new node after the first one of a host has to wait, or None."""
-    first = computer_of(theirs.name)
+    first = host_of_node(theirs.name)
     if first == theirs.name or theirs.node:
         return None
     if state.level < LEVEL_OF_COMPUTERS:

@@ -15,7 +15,7 @@ from quorate.router.shardmap import ShardMap
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
@@ -47,7 +47,7 @@ class EnginePort(Protocol):
     def cluster(self) -> ClusterState | None:
         """The cluster's state as this node knows it."""
 
-    def form(self, founding: Founding) -> None:
+    def form(self, founding: InitialCluster) -> None:
         """Creates the replica of group 0, unless it exists."""
 
     def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:

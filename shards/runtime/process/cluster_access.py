@@ -63,7 +63,7 @@ class ClusterAccess:
         }
 
     @property
-    def up(self) -> set[str]:
+    def connected_names(self) -> set[str]:
         """The names of the nodes that are connected to this one."""
         state = self._cluster.state
         nodes = () if state is None else state.shard_map.nodes.values()

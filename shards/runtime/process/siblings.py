@@ -8,7 +8,7 @@ from pathlib import Path
 
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.succession import is_successor
-from quorate.shards.replica.system.hosts import computer_of, suffix_of
+from quorate.shards.replica.system.hosts import host_of_node, suffix_of
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
 
@@ -65,7 +65,7 @@ def missing_directory(first: str, data: Path, started: Container[str], away: Ite
     ``first`` and ``data`` are those of its first node. ``started``: the additional nodes that it runs.
     ``away``: the voters that are not connected."""
     for name in sorted(away):
-        if computer_of(name) == first and not (name in started and is_member(data / suffix_of(name))):
+        if host_of_node(name) == first and not (name in started and is_member(data / suffix_of(name))):
             return (
                 f"the directory of {name}: mount it and restart {first} or, if it is lost for good, "
                 f"`quorate member replace {name}`"

@@ -18,7 +18,7 @@ from quorate.shards.storage.database.journal import JournalError, NoJournal, Ref
 from quorate.shards.storage.database.primary import READ_ONLY, ROUND_S, Primary, find_primary, one_line
 from quorate.shards.storage.database.url import BadUrl, parse_url, place_of
 
-__all__ = ["BadUrl", "Connection", "Rows", "parse_url"]
+__all__ = ["BadUrl", "DatabaseConnection", "Rows", "parse_url"]
 
 PATIENCE_MAX_S: Final = 60.0
 SILENT_S: Final = 0.5
@@ -34,7 +34,7 @@ _LOCKED: Final = "55P03"
 Rows = list[list[bytes]]
 
 
-class Connection:
+class DatabaseConnection:
     """Connects when it is needed, and again after each error. One thread uses it; any may call :meth:`hurry`.
 
     Statements block in libpq, which takes the interpreter from the engine's thread only once for each. Two

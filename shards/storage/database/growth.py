@@ -27,12 +27,12 @@ class Growth:
         self.is_growing = False
         self._samples: Final[deque[tuple[int, int, int]]] = deque()
 
-    def note(self, now_ms: int, entered_bytes: int, size: int) -> None:
-        """``entered_bytes``: of all records so far. ``size``: of the journal's files."""
+    def note(self, now_ms: int, size: int) -> None:
+        """Takes a sample. ``size`` is that of the journal's files."""
         samples = self._samples
-        samples.append((now_ms, entered_bytes, size))
+        samples.append((now_ms, self.entered_bytes, size))
         while samples[0][0] < now_ms - VACUUM_MS:
             samples.popleft()
         _, earlier_bytes, earlier_size = samples[0]
-        self.recent_bytes = max(self.recent_bytes, entered_bytes - earlier_bytes)
+        self.recent_bytes = max(self.recent_bytes, self.entered_bytes - earlier_bytes)
         self.is_growing = size > earlier_size

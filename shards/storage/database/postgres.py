@@ -13,7 +13,7 @@ from importlib import resources
 from typing import Any, Final
 
 from quorate.shards.logs import log
-from quorate.shards.storage.database.connection import Connection, Rows
+from quorate.shards.storage.database.connection import DatabaseConnection, Rows
 from quorate.shards.storage.database.journal import (
     FORMAT,
     UNFINISHED,
@@ -93,7 +93,7 @@ _YES: Final = b"\1"
 class PostgresJournal:
     """See :class:`quorate.shards.storage.database.journal.Journal`. Its methods block."""
 
-    def __init__(self, connection: Connection, schema: str) -> None:
+    def __init__(self, connection: DatabaseConnection, schema: str) -> None:
         """``schema`` has only letters, digits, ``_`` and ``-``."""
         self.connection: Final = connection
         self.schema: Final = schema
@@ -257,7 +257,7 @@ class PostgresJournal:
         self._run("append", [*values, former, _I32.pack(timeline)], [_YES if turns else b"\0"])
 
 
-def is_published(connection: Connection) -> bool:
+def is_published(connection: DatabaseConnection) -> bool:
     """Whether the database sends the rows of each new table to subscribers, which stop if they lack it."""
     return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
 

@@ -211,7 +211,7 @@ class Roles:
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)
         self.follower.check_cluster(look.head)
-        self.growth.note(self._clock.monotonic_ms(), self.growth.entered_bytes, look.size)
+        self.growth.note(self._clock.monotonic_ms(), look.size)
         self._host.looked(self.follower.seen)
         return look
 

@@ -38,7 +38,7 @@ class Leader:
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
         self.leads_cluster = True
-        self.up: set[str] = set()
+        self.connected_names: set[str] = set()
         self.ended = trio.Event()
 
     async def log(self, record: bytes) -> int:
@@ -56,7 +56,7 @@ class Follower:
 
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
-        self.up: set[str] = set()
+        self.connected_names: set[str] = set()
         self.was_asked = trio.Event()
 
     @property

@@ -30,7 +30,7 @@ from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
 from quorate.shards.node.offline.restoring import Wishes
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory
 from quorate.testing import Node
-from tests.unit.shards.node.test_replica import NAMES, configs, members
+from tests.helpers.replicas import NAMES, configs, members
 
 COUNTERS = [f"c{number}" for number in range(30)]  # Enough that each group has some.
 KEYS = [f"k{number}" for number in range(40)]

@@ -20,9 +20,9 @@ from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, replicas_of
 from quorate.ops.kubernetes.on_database import misfit
-from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.host_processes import Plan
+from quorate.ops.nodes.options import Options
 
 pytestmark = pytest.mark.long("kubernetes")
 CHARTS = Path(__file__).parents[3] / "ops" / "deploy" / "helm"

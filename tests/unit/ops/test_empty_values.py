@@ -11,7 +11,8 @@ import pytest
 from quorate.ops.cli.app import build, run
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.program import App, Command
-from quorate.ops.nodes.config import Options, settings
+from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.options import Options
 from quorate.primitives.handles.ranges import Bounds
 from quorate.router.addresses import parse_url
 from quorate.router.tls.certificates import CertificateError, Tls, with_environment

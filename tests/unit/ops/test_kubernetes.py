@@ -37,8 +37,8 @@ from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.scaling import Seen, Step, next_step
 from quorate.ops.kubernetes.starting import Start, Volume, read_volume
 from quorate.ops.kubernetes.watching import Watched
-from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.issuing import create_ca, create_node
+from quorate.ops.nodes.options import Options
 from quorate.router.tls.certificates import Tls
 from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.devprocess import environment

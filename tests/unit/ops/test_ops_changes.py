@@ -18,7 +18,7 @@ import quorate.ops.commands.cluster.changes
 from quorate.ops.cli.common import ELECTION_S, CommonOptions, administer, after_elections
 from quorate.ops.cli.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
 from quorate.ops.commands.cluster import group, member
-from quorate.ops.nodes.config import Address, parse_address
+from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.primitives.errors import Code, OutcomeUnknown, ProtocolError, Unavailable
 from quorate.router.client.client import Client
 from quorate.router.session.node_requests import REFUSED_MAX, NodeRequests

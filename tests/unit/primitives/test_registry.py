@@ -18,10 +18,10 @@ from quorate.ops.cli.program import App
 from quorate.primitives.handles.handle import Handle
 from quorate.primitives.registry import TYPES, PrimitiveType, machines
 from quorate.primitives.replicated.machine import Machine
-from quorate.router.blocking.generator import COMMAND
 from quorate.router.client.openers import Openers
 
 ROOT = Path(__file__).resolve().parents[3]
+COMMAND = "make generated"
 
 
 def find(module: str, name: str) -> object | None:

@@ -16,7 +16,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.levels import OWN_LEVELS
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.steps import NODE_NAME
 
@@ -54,7 +54,7 @@ class ActiveNode:
         own = NodeInfo(self.node, NODE_NAME, address, "", self._store.cache.identity.store_id)
         self.engine.start()
         self.engine.register(own, None)
-        self.engine.form(Founding((own,), groups, 1, level=LEVEL))
+        self.engine.form(InitialCluster((own,), groups, 1, level=LEVEL))
         self.wake(0)
 
     def run(self, action: Action) -> None:

@@ -15,7 +15,7 @@ from quorate.router.client.client import Client, attach
 from quorate.router.links.link import ByteLink
 from quorate.router.wire.status import Node
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.frontends.gate.gate import ITSELF
+from quorate.shards.frontends.gate.gate import LOCAL_CALLER
 from quorate.shards.frontends.monitoring.dashboard.health import Reason
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview, Sections, changes, whole
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
@@ -78,7 +78,7 @@ class Console:
         await self._wanted.wait()
         try:
             name = f"dashboard of {self._node.name}"
-            async with attach([self._address], partial(self._dial, ITSELF), name=name) as client:
+            async with attach([self._address], partial(self._dial, LOCAL_CALLER), name=name) as client:
                 self._client = client
                 self._opened.set()
                 await self._watch(client)

@@ -19,7 +19,7 @@ from quorate.shards.engine.balancing.rules import Rule
 from quorate.shards.frontends.monitoring.dashboard.blocking import LASTING_S
 from quorate.shards.frontends.monitoring.dashboard.releases import older_nodes, process_levels
 from quorate.shards.frontends.monitoring.rates import GroupLoad, NodeLoad
-from quorate.shards.replica.system.hosts import computer_of
+from quorate.shards.replica.system.hosts import host_of_node
 
 GROUPS_NAMED_MAX: Final = 6
 CAUSES_MAX: Final = 3
@@ -266,7 +266,7 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         # A node that has taken a lost node's name has dialled that name while it replayed the log.
         if one != other and {one, other} <= running:
             advice = "Repair the network between them, and stop no node until then."
-            found.setdefault(frozenset(map(computer_of, (one, other))), Reason(  # Both may tell.
+            found.setdefault(frozenset(map(host_of_node, (one, other))), Reason(  # Both may tell.
                 "warning", f"{one} and {other} {CUT}",
                 f"{causes.get((one, other), '')} {advice}".lstrip(), "nodes",
             ))
@@ -278,8 +278,8 @@ def _about_away(
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
-    hosts = {computer_of(node["name"]) for node in voters}
-    absent = hosts - {computer_of(node["name"]) for node in voters if node["up"]}
+    hosts = {host_of_node(node["name"]) for node in voters}
+    absent = hosts - {host_of_node(node["name"]) for node in voters if node["up"]}
     if len(hosts) > 2 and 2 * len(absent) >= len(hosts):
         found.append(Reason(
             "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
@@ -325,7 +325,7 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         ))
     found += _about_links(own, nodes)
     for node in nodes:
-        host = computer_of(node["name"])
+        host = host_of_node(node["name"])
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(
@@ -404,7 +404,7 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
 
 def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
     """Hosts without a zone, if others have one."""
-    hosts = [node for node in nodes if node["state"] != "lost" and computer_of(node["name"]) == node["name"]]
+    hosts = [node for node in nodes if node["state"] != "lost" and host_of_node(node["name"]) == node["name"]]
     without = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
     if len(without) in (0, len(hosts)):
         return []
@@ -426,11 +426,11 @@ def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
             ) for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
         ]
-    active = {computer_of(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
+    active = {host_of_node(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
     if len(active) >= cluster["replicas"]:
         return []
     lost = [node for node in cluster["nodes"] if node["state"] == "lost" and node["replicas"]]
-    free = dict.fromkeys(computer_of(node["name"]) for node in lost if not _has_lost_its_name(node))
+    free = dict.fromkeys(host_of_node(node["name"]) for node in lost if not _has_lost_its_name(node))
     found = [
         Reason(
             "warning", f"{name} is lost, and no node has taken its place.",
@@ -505,8 +505,8 @@ def _about_slow(
 
 def _by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
     """Some names of ``nodes``. If all nodes of a host are among them, its name stands for them."""
-    partly = {computer_of(node["name"]) for node in nodes if node["name"] not in names}
-    return list(dict.fromkeys(name if computer_of(name) in partly else computer_of(name) for name in names))
+    partly = {host_of_node(node["name"]) for node in nodes if node["name"] not in names}
+    return list(dict.fromkeys(name if host_of_node(name) in partly else host_of_node(name) for name in names))
 
 
 def _groups(numbers: Sequence[int]) -> str:

@@ -17,7 +17,7 @@ from quorate.router.wire.frames import FrameKind, decode_answers, encode_control
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from tests.helpers.by_snapshot import Clock
 
 SESSION = b"s" * 16
@@ -63,7 +63,7 @@ def test_a_leader_that_does_not_know_the_cluster_yet_has_requests_sent_again() -
     """It knows neither where names belong nor what the other nodes understand."""
     clock = Clock()
     engine = engine_with_a_client(clock)
-    engine.form(Founding((NodeInfo(NodeId(1), "n1", "c1:1", "p1:1", bytes(16)),), 1, 1))
+    engine.form(InitialCluster((NodeInfo(NodeId(1), "n1", "c1:1", "p1:1", bytes(16)),), 1, 1))
     while not engine.groups[SYSTEM_GROUP].leads:
         clock.now_ms += 10
         engine.round()

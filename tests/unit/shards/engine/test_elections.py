@@ -72,7 +72,7 @@ def test_the_loss_of_a_node_wakes_only_the_groups_that_it_led() -> None:
     nodes.crash(lost)
     nodes.run(lambda: nodes.are_at_rest)
     assert len(others) > GROUPS
-    assert all(driver.is_resting and driver.quiesced_since_ms == since_ms for driver, since_ms in others)
+    assert all(driver.is_quiesced and driver.quiesced_since_ms == since_ms for driver, since_ms in others)
 
 
 def test_after_a_pause_a_node_goes_on_leading_the_groups_that_have_no_other_leader_yet() -> None:

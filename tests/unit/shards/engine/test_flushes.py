@@ -26,7 +26,7 @@ class Driver:
     def __init__(self, group: int, written: list[int], cut: list[int]) -> None:
         self._group, self._written, self._cut = group, written, cut
         self.applying = SimpleNamespace(is_dirty=False, must_flush=False, overlay_bytes=0)
-        self.is_resting = False
+        self.is_quiesced = False
 
     def flush(self, batch: Any) -> None:
         assert self.applying.is_dirty
@@ -190,7 +190,7 @@ def test_logs_are_cut_at_intervals_until_their_groups_rest() -> None:
     stage.round(500)
     stage.round(999)
     assert stage.cut == [0, 1]
-    stage.drivers[GroupId(1)].is_resting = True
+    stage.drivers[GroupId(1)].is_quiesced = True
     stage.round(1000)
     assert stage.cut == [0, 1, 0, 1]
     stage.round(1500)

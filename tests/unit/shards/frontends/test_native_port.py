@@ -458,7 +458,7 @@ async def test_one_address_cannot_take_all_connections(serving: Serving) -> None
         await rig.greeted()
         code, text = await (await rig.client()).refusal()
         assert (code, text) == ("overloaded", "127.0.0.1 already has 2 connections to this node")
-        assert rig.server.refused.crowded == 1
+        assert rig.server.refused.over_limit == 1
         local = rig.server.connect()
         assert local.send(encode_hello("in this process, which has no address"))
         await rig.engine.until(lambda: len(rig.engine.callers) == 3)

@@ -11,7 +11,7 @@ from quorate.shards.engine.balancing.planner import place_new_group, plan
 from quorate.shards.engine.balancing.preview import carried_out
 from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.replica.system.hosts import computer_of, process_name
+from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
 from tests.unit.shards.engine.balancing.test_balancing import (
@@ -30,7 +30,7 @@ def names(state):
 
 
 def nodes_of(state, computer):
-    return [node for node, name in names(state).items() if computer_of(name) == computer]
+    return [node for node, name in names(state).items() if host_of_node(name) == computer]
 
 
 def with_processes(state, computer, count):
@@ -53,7 +53,7 @@ def of_computers(count, processes, groups, **options):
 
 def voters(state, placed):
     named = names(state)
-    return [computer_of(named[one.node]) for one in placed if one.role == ReplicaRole.VOTER]
+    return [host_of_node(named[one.node]) for one in placed if one.role == ReplicaRole.VOTER]
 
 
 def settled(state, seen=CALM, limits=MANY):
@@ -112,7 +112,7 @@ def test_the_balancer_repairs_every_broken_rule_however_it_arose():
 def leaders_by_computer(state):
     found = Counter()
     for node, count in counts(state, leaders=True).items():
-        found[computer_of(names(state)[node])] += count
+        found[host_of_node(names(state)[node])] += count
     return found
 
 
@@ -125,7 +125,7 @@ def test_computers_share_leaders_evenly_and_so_do_their_processes(count, process
     assert apart(counts(state, leaders=True)) <= 1
     assert sorted(voters(state, state.placements[SYSTEM_GROUP])) == [f"n{n + 1}" for n in range(count)]
     for nodes in place_new_group(state, CALM, 8):
-        assert len({computer_of(names(state)[node]) for node in nodes}) == len(nodes) == min(3, count)
+        assert len({host_of_node(names(state)[node]) for node in nodes}) == len(nodes) == min(3, count)
 
 
 def test_a_spare_takes_over_from_a_whole_computer_and_not_from_one_process():
@@ -148,7 +148,7 @@ def test_no_series_of_changes_gives_a_computer_two_voters_or_a_group_too_few(see
     dice = random.Random(seed)
     state = of_computers(3, dice.randint(1, 4), 12, zones=dice.choice((0, 3)), together=dice.random() < 0.2)
     for _ in range(8):
-        computers = sorted({computer_of(name) for name in names(state).values()})
+        computers = sorted({host_of_node(name) for name in names(state).values()})
         computer = dice.choice(computers)
         own, change, away = nodes_of(state, computer), dice.randrange(5), {}
         if change == 0:

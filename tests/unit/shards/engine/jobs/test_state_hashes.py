@@ -12,8 +12,8 @@ from quorate.primitives.wire.codec import decode_value, pack
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
 from quorate.shards.engine.admin.status import encode_status
+from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.state_hashes import WAITING_MAX, StateHashes
-from quorate.shards.replica.group.context import NodeContext
 from quorate.shards.replica.group.hashing import StateHash
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings

@@ -265,7 +265,7 @@ async def test_connections_have_limits() -> None:
             while stage.port.door.connections > 1:
                 await trio.lowlevel.checkpoint()
             assert (await (await stage.dial()).call("echo", b"")).status == 0
-        assert stage.port.door.refused.crowded == 1
+        assert stage.port.door.refused.over_limit == 1
         assert len(logs) == 1
 
 

@@ -136,7 +136,7 @@ async def test_the_headers_of_unauthenticated_calls_count_as_their_memory():
                 one.client.begin("/test/chat", headers)
             await one.send()
         await dialed[0].until_closed()
-        assert stage.port.door.refused.crowded
+        assert stage.port.door.refused.over_limit
 
 
 async def test_calls_with_unknown_tokens_do_not_pile_up_while_the_cluster_is_asked():

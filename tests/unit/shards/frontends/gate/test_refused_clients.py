@@ -46,4 +46,4 @@ async def test_too_many_connections_are_counted_apart(refused: RefusedClients) -
         refused.note_over_limit("the node already has 2 clients")
         refused.note_over_limit("the node already has 2 clients")
     assert [line["refused"] for line in logged] == [1]
-    assert (refused.crowded, refused.failed) == (2, 0)
+    assert (refused.over_limit, refused.failed) == (2, 0)

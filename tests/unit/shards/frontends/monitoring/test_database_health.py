@@ -134,12 +134,14 @@ def test_the_journal_may_take_twice_the_bound_that_the_manual_states():
     page = " ".join((ROOT / "docs" / "postgres.md").read_text(encoding="utf-8").split())
     assert f"{journal_bound(1) - journal_bound(0)} times the store plus {journal_bound(0) // MIB} MiB" in page
     growth, most = Growth(), 2 * journal_bound(10 * MIB, 50 * MIB)
-    growth.note(0, 0, MIB)
-    growth.note(VACUUM_MS, 50 * MIB, most)
+    growth.note(0, MIB)
+    growth.entered_bytes = 50 * MIB
+    growth.note(VACUUM_MS, most)
     assert health(described(report("p1"), size=most, growth=growth)) == {}
     [text] = health(described(report("p1"), size=most + 1, growth=growth))
     assert "over twice its bound" in text
-    growth.note(2 * VACUUM_MS, 60 * MIB, most)  # The dump has ended, and its space is used again.
+    growth.entered_bytes = 60 * MIB
+    growth.note(2 * VACUUM_MS, most)  # The dump has ended, and its space is used again.
     assert growth.recent_bytes == 50 * MIB
     assert health(described(report("p1"), size=most + 1, growth=growth)) == {}
 

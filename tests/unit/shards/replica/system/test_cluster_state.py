@@ -82,7 +82,7 @@ class Cluster:
 
 def test_nothing_new_is_stored_before_the_level_is_raised() -> None:
     cluster = Cluster(level=1)
-    assert cluster.state.level == 1 and cluster.state.founded_groups == 4
+    assert cluster.state.level == 1 and cluster.state.initial_groups == 4
     cluster.applier.flush(cluster.rows)
     (facts,) = [row for key, row in cluster.rows.scan(b"", None) if key.endswith(b"facts")]
     assert len(unpack(facts)) == 6

@@ -13,7 +13,7 @@ from quorate.primitives.wire.records import decode_answer, encode_entry
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.machine import SystemMachine
-from quorate.shards.replica.system.placement import Founding, Placement, machines_of
+from quorate.shards.replica.system.placement import InitialCluster, Placement, machines_of
 from quorate.shards.replica.system.records import bootstrap_record, state_query
 from quorate.shards.replica.system.state import ClusterState
 from tests.helpers.local_group import MemoryRows
@@ -44,7 +44,7 @@ def placed(state: ClusterState, node: int) -> Placement:
 
 
 def test_group_0_has_a_replica_on_every_founding_node() -> None:
-    founding = Founding(NODES, groups=4, replicas=3)
+    founding = InitialCluster(NODES, groups=4, replicas=3)
     for node in NODES:
         stored = Placement(node.id, KnownCluster()).form(founding)
         assert stored.identity.group == SYSTEM_GROUP

@@ -17,7 +17,7 @@ from quorate.shards.node.platform import SystemClock
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import SectionKind, section
 from quorate.shards.replica.system.levels import Levels
-from quorate.shards.replica.system.placement import Founding
+from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.runtime.peers.bootstrap import Founder, Started
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
@@ -67,7 +67,7 @@ class FakeEngine(Witness):
 
     def __init__(self) -> None:
         super().__init__()
-        self.foundings: list[Founding] = []
+        self.foundings: list[InitialCluster] = []
         self.shard_map: ShardMap | None = None
         self.cluster: ClusterState | None = None
         self.events: list[tuple[object, ...]] = []
@@ -79,7 +79,7 @@ class FakeEngine(Witness):
     def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
         raise AssertionError("no node joins here")
 
-    def form(self, founding: Founding) -> None:
+    def form(self, founding: InitialCluster) -> None:
         self.foundings.append(founding)
 
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
@@ -107,7 +107,7 @@ class Node:
         formed = self.engine.formed
         self.engine = engine = FakeEngine()
         if formed:
-            engine.foundings = [Founding((), 0, 0)]
+            engine.foundings = [InitialCluster((), 0, 0)]
         self.boots += 1
         listed = tuple((name, address_text(self.cluster[name])) for name in sorted(self.cluster))
         started = Started(

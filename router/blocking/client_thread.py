@@ -625,7 +625,7 @@ class Sessions:
         _clients.add(self)
 
     @property
-    def connection(self) -> ClientThread:
+    def thread(self) -> ClientThread:
         """The thread of this process."""
         _notice_fork()
         thread = self._thread

@@ -1,3 +1,0 @@
-"""The generators are in ``ops/generators``."""
-
-COMMAND = "make generated"
