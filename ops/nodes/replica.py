@@ -207,6 +207,8 @@ def checked_config(
         raise ValueError(str(failure)) from None
     if checked.backup is not None:
         raise ValueError("backup: only nodes of `quorate serve` save backups by themselves")
+    if checked.database is not None:
+        raise ValueError("database: a Replica keeps its data in a directory; use `quorate serve --database`")
     return replace(node_config(checked), owns_process=False), options.log_level
 
 

@@ -139,3 +139,10 @@ def test_dev_gives_its_options_to_each_node(tmp_path: Path) -> None:
         given = SERVE.bind(words[words.index("serve") + 1 :])[1]["options"]
         assert as_flags(merge(options.shared(), given)) == as_flags(given)
         assert (given.machine, given.tracing, given.data) == (("a", "b"), True, str(node.directory))
+
+
+def test_a_replica_refuses_a_file_that_names_a_database(tmp_path):
+    file = tmp_path / "n1.toml"
+    file.write_text('listen = "127.0.0.1:1"\ndatabase = "postgresql://app@127.0.0.1/app"\n')
+    with pytest.raises(ValueError, match="database: a Replica keeps its data in a directory"):
+        checked_config(file)
