@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.load.peers.serving import free_ports
+from quorate.bench.harness.ports import free_ports
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.devprocess import quorate

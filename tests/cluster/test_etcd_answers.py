@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.load.peers.serving import free_ports
+from quorate.bench.harness.ports import free_ports
 from quorate.bench.verify.etcd_api.client import EtcdConnection
 from quorate.bench.verify.etcd_api.comparing import Difference, compare
 from quorate.bench.verify.etcd_api.known import row_of

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.harness.ports import free_port
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.grpc.wire.status import Status

@@ -15,7 +15,7 @@ import pytest
 
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.harness.ports import free_port
 from quorate.shards.frontends.etcd.leaders import NO_LEADER
 from quorate.shards.frontends.etcd.wire.messages import encode
 from tests.helpers.etcd_client import EtcdClient

@@ -13,7 +13,7 @@ import pytest
 
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import PEER_PORTS, Cluster
-from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.harness.ports import free_port
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.logins import LOG_IN
 from quorate.shards.frontends.etcd.services.locks import EXPIRED

@@ -10,8 +10,8 @@ import pytest
 from quorate.bench.verify.processes.client import RECORDED
 from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import REGISTRY
-from quorate.bench.verify.processes.faults_all import LOADED
 from quorate.bench.verify.processes.network import CannotRun, Network, a_network
+from quorate.bench.verify.processes.planning import LOADED
 from quorate.bench.verify.processes.report import Run, page
 from tests.helpers.waiting import GUARD_S
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from quorate.bench.load.runs.scratch import CODE, environment
+from quorate.bench.harness.launcher import CODE, environment
 from tests.compat.former import take_former_release
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import quorate.blocking
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.load.runs.scratch import free_node_port
+from quorate.bench.harness.ports import free_node_port
 
 NAMES = [f"counter {number}" for number in range(16)]
 ROUNDS = 10

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate._former_paths import PACKAGES
-from quorate.bench.verify.processes.faults_all import LOADED
+from quorate.bench.verify.processes.planning import LOADED
 from quorate.bench.verify.world.faults import KINDS
 
 ROOT = Path(__file__).parents[2]
@@ -34,7 +34,8 @@ def missing(text: str) -> set[str]:
     created = {*CREATED.findall(text), "first.py"}
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     named = (name.removeprefix("quorate.") for name in MODULE.findall(code) if not name.endswith(".NAME"))
-    modules = [PACKAGES.get(name, name).replace(".", "/") for name in named]
+    today = (re.sub(r"^bench\.\w+", lambda found: PACKAGES.get(found[0], found[0]), name) for name in named)
+    modules = [name.replace(".", "/") for name in today]
     return {
         *(path for path in set(PATH.findall(code)) - created if not (ROOT / path.rstrip(".")).exists()),
         *(set(SOURCE.findall(code)) - SOURCES - created),

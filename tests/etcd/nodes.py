@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.bench.harness.nodes.cluster import NAMES, PEER_PORTS, Cluster
-from quorate.bench.load.runs.scratch import free_port
+from quorate.bench.harness.ports import free_port
 
 ETCD_PORTS = 200
 """From a node's client port to the one for etcd's clients."""
@@ -22,7 +22,7 @@ START_S = 300.0
 
 def installed_code() -> Path:
     """Where this Python has Quorate, such as the compiled wheel. In this process the checkout hides it."""
-    asking = "from quorate.bench.load.runs.scratch import CODE; print(CODE)"
+    asking = "from quorate.bench.harness.launcher import CODE; print(CODE)"
     return Path(subprocess.check_output([sys.executable, "-P", "-c", asking], text=True).strip())
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.bench.load.runs.scratch import CODE, environment
+from quorate.bench.harness.launcher import CODE, environment
 from quorate.ops.nodes.host_processes import directory_of
 from tests.operators.site import CLIENT_PORT, PEER_PORT, Broken, Host, Ran, run_here
 

@@ -197,7 +197,7 @@ def test_the_simulator_and_the_checker_run_without_a_checkout(installed: Path, p
     assert "seed 5: " in call(quorate, "simulate", *short, "--history", "calls.json", cwd=project)
     assert call(quorate, "check", "history", "calls.json", cwd=project)
     assert "usage" in call(
-        installed / "python", "-m", "quorate.bench.load.runs.loader", "--help", cwd=project
+        installed / "python", "-m", "quorate.bench.runs.loader", "--help", cwd=project
     )
 
 

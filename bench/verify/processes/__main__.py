@@ -22,8 +22,8 @@ from quorate.bench.verify.processes import distance, gap, growing
 from quorate.bench.verify.processes.client import RECORDED
 from quorate.bench.verify.processes.episode import Plan, play
 from quorate.bench.verify.processes.faults import REGISTRY
-from quorate.bench.verify.processes.faults_all import LOADED, SECONDS, plans, possible
 from quorate.bench.verify.processes.network import CannotRun, Network, a_network
+from quorate.bench.verify.processes.planning import LOADED, SECONDS, plans, possible
 from quorate.bench.verify.processes.report import Run, write_report
 from quorate.bench.verify.processes.runner import Outcome, conclude, removed_if_aborted, workloads
 

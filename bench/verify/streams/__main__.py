@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from quorate.bench.harness.programs.arguments import seeds
+from quorate.bench.harness.arguments import seeds
 from quorate.bench.verify.streams.faults import KINDS
 from quorate.bench.verify.streams.run import Setting, World, repeat_command
 from quorate.bench.verify.world.run import VIOLATIONS

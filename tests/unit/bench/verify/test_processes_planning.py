@@ -10,10 +10,10 @@ import pytest
 
 from quorate.bench.verify.processes.__main__ import parser, run
 from quorate.bench.verify.processes.faults import REGISTRY
-from quorate.bench.verify.processes.faults_all import LOADED, plans
 from quorate.bench.verify.processes.gap import Trial, _analyse
 from quorate.bench.verify.processes.network import CannotRun
 from quorate.bench.verify.processes.pictures import gaps_of
+from quorate.bench.verify.processes.planning import LOADED, plans
 from quorate.bench.verify.processes.report import Run, page
 from quorate.bench.verify.processes.runner import InjectedFault, Outcome, judged
 

@@ -13,7 +13,7 @@ import pytest
 
 import quorate
 import quorate.blocking
-from quorate.bench.load.peers.serving import free_ports
+from quorate.bench.harness.ports import free_ports
 from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.ops.backups import restoring
 from quorate.router.slots import slot_of_name

@@ -18,7 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import quorate
 import quorate.blocking
-from quorate.bench.load.peers.serving import free_ports
+from quorate.bench.harness.ports import free_ports
 from quorate.ops.backups import restoring
 from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.backups.streaming import stream_backup

@@ -1,5 +1,0 @@
-"""Moved to ``harness/``."""
-
-from quorate.bench.harness.ports import free_ports
-
-__all__ = ["free_ports"]
