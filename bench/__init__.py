@@ -1,1 +1,6 @@
-"""Simulators, fault injection, history checks and benchmarks. ``README.md`` has the layout."""
+"""Tests and measures the whole system. Each folder imports only those above it:
+
+- ``harness/``: starts processes, parses arguments and writes reports
+- ``verify/``: simulators, faults on real processes, workloads and the checker
+- ``load/``: benchmarks of Quorate and other systems
+"""

@@ -32,6 +32,7 @@ GENERATORS: Final = "ops/generators/"
 """They describe the public names, so they may import ``quorate``. No other source may import them."""
 
 ROOMS: Final = {
+    "bench": ("harness", "verify", "load"),
     "shards": ("logs.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
     "shards/replica": ("interfaces", "system", "telemetry", "messages", "group"),
     "shards/storage": ("store", "database"),
