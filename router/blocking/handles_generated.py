@@ -267,7 +267,7 @@ class Client(Openers, ClientBase):
 
         Raises ``Unavailable`` as soon as every known address has refused, with the reason for each:
         connection refused, unknown host name, or another protocol. Addresses that do not answer are tried
-        until the caller's time limit.
+        until the caller's timeout.
         """
         return self._call(timeout, "reach")
 
@@ -279,7 +279,7 @@ class Client(Openers, ClientBase):
         return self._find().failures
 
     def together(self, key: str, *, namespace: str | None = None) -> Together:
-        """Opens the primitives of ``key``, such as a customer or a shop. They lie in one slot, and move as a
+        """Opens the primitives of ``key``, such as a customer or a shop. They share one slot, and move as a
         whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
 
         A key is a text like a name. Both together have at most 511 bytes.
@@ -386,7 +386,7 @@ class Handle(Remote):
 
     @property
     def together(self) -> str | None:
-        """The key of the primitives that it lies together with, or None."""
+        """The key under which it is co-located with other primitives, or None."""
         return self._find().together
 
     @property
@@ -403,7 +403,7 @@ class Handle(Remote):
 
         Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
         a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
-        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        are deleted one after the other. If the call is cancelled, the deletion continues in the background.
         Raises TypeMismatch if the name has another type.
         """
         return self._call(timeout, "delete")
@@ -456,8 +456,8 @@ class Map(KeyedHandle[V]):
     Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
     True differ.
 
-    Other clients may store bytes that are no value, or no key. :meth:`get` then raises
-    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` go on and give an ``Unreadable`` in the
+    Other clients may store bytes that are not a valid value or key. :meth:`get` then raises
+    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` continue, and return an ``Unreadable`` in
     place of the value or key. Such an entry can be removed, and its value replaced, like any other.
 
     A map has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
@@ -477,8 +477,8 @@ class Map(KeyedHandle[V]):
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
     """
 
     @overload
@@ -499,7 +499,7 @@ class Map(KeyedHandle[V]):
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
         pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
-        stored bytes are no value.
+        stored bytes are not a valid value.
         """
         return self._call(timeout, "get", key, default, read=read)
 
@@ -569,10 +569,10 @@ class Map(KeyedHandle[V]):
     @overload
     def pop(self, key: Key, default: D, *, timeout: float | None = None) -> V | D: ...
     def pop(self, key: Key, default: Any = None, *, timeout: float | None = None) -> Any:
-        """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of
-        several callers, one gets the value. If the stored bytes are no value, the entry is removed all
-        the same, and Unreadable is raised. A call that is cancelled, or fails without an outcome, may
-        have removed the entry.
+        """Removes the entry and returns its value, or ``default`` if there is none. It is atomic: of several
+        callers, one gets the value. If the stored bytes are not a valid value, the entry is still
+        removed, and Unreadable is raised. A call that is cancelled, or fails without an outcome, may have
+        removed the entry.
         """
         return self._call(timeout, "pop", key, default)
 
@@ -593,8 +593,8 @@ class Map(KeyedHandle[V]):
 
     def increment(self, key: Key, n: int = 1, *, create: bool = True, timeout: float | None = None) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
-        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is
+        not an int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
         """
         return self._call(timeout, "increment", key, n, create=create)
 
@@ -606,7 +606,7 @@ class Map(KeyedHandle[V]):
 
         A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
         now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
-        again. Raises TypeError if the value is no int.
+        again. Raises TypeError if the value is not an int.
         """
         return self._call(timeout, "add_once", key, member, ttl=ttl)
 
@@ -656,18 +656,18 @@ class Map(KeyedHandle[V]):
         return self._call_here(timeout, "compute", key, function, default, ttl=ttl)
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the number of entries. Each partition is counted at its own moment."""
+        """Returns the number of entries. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all entries. Each partition is cleared at its own moment."""
+        """Removes all entries. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read at one moment.
+        of one partition is read atomically.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
@@ -682,7 +682,7 @@ class Map(KeyedHandle[V]):
     def cached(
         self, *, prefix: str | bytes | None = None, timeout: float | None = None
     ) -> Entering[CachedMap[V]]:
-        """Keeps a copy of the entries in this process, which a watch keeps true:
+        """Keeps a copy of the entries in this process, which a watch keeps up to date:
         ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
         ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
@@ -702,7 +702,7 @@ class Map(KeyedHandle[V]):
 
     def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
         """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
-        entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
+        entries and 256 KiB of one partition is read atomically. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "items", read=read)
@@ -721,8 +721,8 @@ class Counter(Handle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. Arguments must be ints of 64
-    bits; anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the
-    handle's level.
+    bits; anything else raises TypeError. ``read`` sets the consistency level of a read; the default is the
+    handle's.
 
     <!-- runnable -->
     ```python
@@ -795,7 +795,7 @@ class Lock(Handle, Acquirer[Grant]):
     and the lock is free when each of its grants is released.
 
     ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
-    the lock stays closed for this many seconds. A client that was cut off has that time to notice.
+    the lock stays closed for this many seconds. A partitioned client has that time to notice.
 
     <!-- runnable -->
     ```python
@@ -831,16 +831,16 @@ class Value(Handle, Generic[V]):
     sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and True differ, and the order
     of keys does not matter. A value that is unset reads as None.
 
-    Other clients may store bytes that are no value. :meth:`get` and :meth:`get_and_set` then raise
-    ``quorate.Unreadable``. :meth:`entry` and watches give it in the place of the value. It can be set anew
+    Other clients may store bytes that are not a valid value. :meth:`get` and :meth:`get_and_set` then raise
+    ``quorate.Unreadable``. :meth:`entry` and watches return it in place of the value. It can be set again
     and unset like any other.
 
     ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: a value never
     expires early, but may be seen a little longer. Setting it again without ``ttl`` makes it permanent.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -873,8 +873,8 @@ class Value(Handle, Generic[V]):
     @overload
     def get(self, default: D, *, read: ReadLevel | None = None, timeout: float | None = None) -> V | D: ...
     def get(self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None) -> Any:
-        """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
-        value.
+        """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are not a
+        valid value.
         """
         return self._call(timeout, "get", default, read=read)
 
@@ -903,7 +903,7 @@ class Value(Handle, Generic[V]):
         self, value: V, default: Any = None, *, ttl: float | None = None, timeout: float | None = None
     ) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
-        bytes were no value, the new one is set all the same, and Unreadable is raised.
+        bytes were not a valid value, the new one is still set, and Unreadable is raised.
         """
         return self._call(timeout, "get_and_set", value, default, ttl=ttl)
 
@@ -972,8 +972,9 @@ class Set(KeyedHandle):
     """Distinct elements, shared by all clients.
 
     Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
-    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are no element.
-    Listings and watches give a ``quorate.Unreadable`` in their place, which :meth:`remove` accepts.
+    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are not a valid
+    element. Listings and watches return a ``quorate.Unreadable`` in their place, which :meth:`remove`
+    accepts.
 
     A set has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
     created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
@@ -986,8 +987,8 @@ class Set(KeyedHandle):
     ``cleared``. The element is the event's key; there is no value.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1045,16 +1046,16 @@ class Set(KeyedHandle):
         return self._call(timeout, "retain_all", self._copied(elements))
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the number of elements. Each partition is counted at its own moment."""
+        """Returns the number of elements. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all elements. Each partition is cleared at its own moment."""
+        """Removes all elements. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
     def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
-        """Iterates over the elements with ``for``, in no particular order. Each page of up to 1,000 elements
-        and 256 KiB of one partition is read at one moment. An element that exists throughout comes
+        """Iterates over the elements with ``for``, in no particular order. Each page of up to 1,000
+        elements and 256 KiB of one partition is read atomically. An element that exists throughout comes
         exactly once; one that is added or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "elements", read=read)
@@ -1077,12 +1078,12 @@ class Queue(Handle, Generic[V]):
     lease, after the queue has delivered it: there is no acknowledgement, and each element is delivered at
     most once.
 
-    Other clients may offer bytes that are no value. :meth:`poll` and :meth:`take` remove such an element and
-    raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too. Listings and
-    watches go on and give it in the place of the element.
+    Other clients may offer bytes that are not a valid value. :meth:`poll` and :meth:`take` remove such an
+    element and raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too.
+    Listings and watches continue, and return it in place of the element.
 
-    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1110,9 +1111,9 @@ class Queue(Handle, Generic[V]):
         return self._call(timeout, "offer", value)
 
     def offer_many(self, values: Iterable[V], *, timeout: float | None = None) -> None:
-        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-        side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
-        how many elements were appended before.
+        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
+        them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
+        ``offered`` says how many elements were appended before.
         """
         return self._call(timeout, "offer_many", self._copied(values))
 
@@ -1164,7 +1165,7 @@ class Queue(Handle, Generic[V]):
 
     def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates over the elements in their order, with ``for``, and leaves them in the queue. Each
-        page of up to 1,000 elements and 256 KiB is read at one moment.
+        page of up to 1,000 elements and 256 KiB is read atomically.
         """
         return self._iterate(timeout, "elements", read=read)
 
@@ -1193,10 +1194,10 @@ class Election(Handle, Generic[V]):
     ``with client.election("name").campaign("node-1") as term:`` waits until this client leads, then runs
     the block. ``term.lost`` becomes true if the client cannot reach the cluster for its session timeout,
     and leaving the block raises SessionLost, or if another client ends the term, which raises Deposed; an
-    error that the block raises itself goes first. Leaving the block resigns.
+    error that the block raises itself takes precedence. Leaving the block resigns.
 
     ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
-    reject lower ones: only that stops a former leader that does not know yet that it was replaced.
+    reject lower ones: only that stops a previous leader that does not know yet that it was replaced.
 
     A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
     leaders.
@@ -1235,7 +1236,7 @@ class Election(Handle, Generic[V]):
         return self._obtain(timeout, "stand", data)
 
     def resign(self, *, timeout: float | None = None) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
+        """Ends every term won through this handle, and returns whether there was one. Their blocks run on."""
         return self._call(timeout, "resign")
 
     def leader(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V] | None:
@@ -1244,7 +1245,7 @@ class Election(Handle, Generic[V]):
 
     def leadership(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
-        candidates and 256 KiB, each at one moment.
+        candidates and 256 KiB, each atomically.
         """
         return self._call(timeout, "leadership", read=read)
 
@@ -1294,8 +1295,8 @@ class List(Handle, Generic[V]):
     elements at any time, so an index that you learned earlier may now be another element's.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1346,7 +1347,7 @@ class List(Handle, Generic[V]):
 
     def pop(self, index: int = -1, *, timeout: float | None = None) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
-        whose bytes are no value is removed, too, but Unreadable is raised.
+        whose bytes are not a valid value is removed, too, but Unreadable is raised.
         """
         return self._call(timeout, "pop", index)
 
@@ -1362,7 +1363,7 @@ class List(Handle, Generic[V]):
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
 
-        Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be missed.
+        Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
         """
@@ -1381,8 +1382,8 @@ class List(Handle, Generic[V]):
         timeout: float | None = None
     ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
-        the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment.
-        If other clients insert or remove elements meanwhile, some elements may come twice or not at all.
+        the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If
+        other clients insert or remove elements meanwhile, some elements may come twice or not at all.
         """
         return self._iterate(timeout, "slice", start, stop, read=read)
 
@@ -1399,7 +1400,7 @@ class List(Handle, Generic[V]):
         moment. The options are those of :meth:`Map.watch`.
 
         With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy is true if it applies each event at its index, and takes
+        listed may come in between. So a copy stays correct if it applies each event at its index, and takes
         ``listed`` like ``inserted``.
         """
         return self._iterate(
@@ -1412,8 +1413,8 @@ class WorkQueue(Handle, Generic[V]):
     """Tasks for workers. Each task is given to one worker at a time, until one completes it.
 
     A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
-    dies, hangs as a whole or is cut off from the cluster, the lease ends and the next worker gets the task.
-    The former worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
+    dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task.
+    The previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
     worker is lost before the cluster knows that the task is done. ``task.token`` is a fencing token: send it
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
@@ -1421,15 +1422,15 @@ class WorkQueue(Handle, Generic[V]):
     were submitted. A task that is returned takes its old place.
 
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
-    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` has one tried again.
+    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
     it is. Give it in every program: the first write creates the queue, even if it is a worker's.
 
-    A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
+    A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
     ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
 
     Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets how fresh an answer must be; the default is the handle's level.
+    ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1487,7 +1488,7 @@ class WorkQueue(Handle, Generic[V]):
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
 
-        The arguments are those of :meth:`take`. The iteration goes on after the client has lost its lease.
+        The arguments are those of :meth:`take`. The iteration continues after the client has lost its lease.
         """
         return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in)
 
@@ -1496,7 +1497,7 @@ class WorkQueue(Handle, Generic[V]):
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
-        After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
+        After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
         or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
         raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
         None.
@@ -1533,7 +1534,7 @@ class WorkQueue(Handle, Generic[V]):
         self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
         running: int | None = None, timeout: float | None = None
     ) -> None:
-        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+        """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
           ``burst`` tasks may start together: by default one, and those of another 50 ms.
@@ -1583,7 +1584,7 @@ class WorkQueue(Handle, Generic[V]):
 
     def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo[V]]:
         """Iterates over all tasks by id, with ``for``, dead letters included. Each page of up to 1,000
-        tasks and 256 KiB is read at one moment.
+        tasks and 256 KiB is read atomically.
         """
         return self._iterate(timeout, "tasks", read=read)
 
@@ -1631,7 +1632,7 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
     must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
-    first number, the present one or none.
+    first number, the current one or none.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its
     permits become free together: ``grant.lost`` is true then, and leaving the block raises SessionLost,
@@ -1686,7 +1687,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         return self._call(timeout, "counts", read=read)
 
     def holders(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[PermitHolder]:
-        """Iterates over the grants, with ``for``. Each page of up to 1,000 is read at one moment."""
+        """Iterates over the grants, with ``for``. Each page of up to 1,000 is read atomically."""
         return self._iterate(timeout, "holders", read=read)
 
 
@@ -1702,8 +1703,8 @@ class ReadWriteLock(Handle):
     true then, and leaving the block raises SessionLost, unless the block raised another error. Leaving
     the block releases the lock.
 
-    A writer's fencing token, ``grant.token``, is higher than those of all former holders. Send it along with
-    each write, and have the resource reject lower tokens than that of the last writer.
+    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send it along
+    with each write, and have the resource reject lower tokens than that of the last writer.
 
     The lock is not reentrant: a thread that holds it for reading and asks to write waits for itself.
 
@@ -1737,7 +1738,7 @@ class ReadWriteLock(Handle):
     def holders(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[ReadWriteHolder]:
-        """Iterates over the holders, with ``for``. Each page of up to 1,000 is read at one moment."""
+        """Iterates over the holders, with ``for``. Each page of up to 1,000 is read atomically."""
         return self._iterate(timeout, "holders", read=read)
 
 
@@ -1759,8 +1760,8 @@ class CounterMap(KeyedHandle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. Numbers must be ints of 64 bits;
-    anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the handle's
-    level.
+    anything else raises TypeError. ``read`` sets the consistency level of a read; the default is the
+    handle's.
 
     <!-- runnable -->
     ```python
@@ -1794,7 +1795,7 @@ class CounterMap(KeyedHandle):
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> dict[Key, int]:
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
-        partition is read at one moment.
+        partition is read atomically.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
@@ -1852,22 +1853,22 @@ class CounterMap(KeyedHandle):
         return self._call(timeout, "remove_zeros")
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the number of entries. Each partition is counted at its own moment."""
+        """Returns the number of entries. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
     def total(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-        moment.
+        """Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
+        not atomically.
         """
         return self._call(timeout, "total", read=read)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all entries. Each partition is cleared at its own moment."""
+        """Removes all entries. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
     def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, int]]:
         """Iterates over keys and numbers with ``for``, in no particular order. Each page of up to 1,000
-        entries of one partition is read at one moment. An entry that exists throughout comes exactly once;
+        entries of one partition is read atomically. An entry that exists throughout comes exactly once;
         one that is added or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "items", read=read)
@@ -1878,7 +1879,7 @@ class CounterMap(KeyedHandle):
         """Iterates over keys and numbers with ``for``, the highest number first, and ends after
         ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
 
-        Each page is read at one moment. An entry whose number changes meanwhile may come twice or not at
+        Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
         all.
         """
         return self._iterate(timeout, "most_common", limit, read=read)
@@ -1901,12 +1902,12 @@ class Multimap(Handle, Generic[V]):
     created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
     A call about several keys is atomic within a partition at most.
 
-    Other clients may store bytes that are no value. Listings and watches give a ``quorate.Unreadable`` in
-    their place.
+    Other clients may store bytes that are not a valid value. Listings and watches return a
+    ``quorate.Unreadable`` in their place.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1931,13 +1932,13 @@ class Multimap(Handle, Generic[V]):
 
     def get(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
-        values and 256 KiB are read at one moment; for more, see :meth:`values`.
+        values and 256 KiB are read atomically; for more, see :meth:`values`.
         """
         return self._call(timeout, "get", key, read=read)
 
     def values(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
-        page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
+        page of up to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "values", key, read=read)
@@ -1957,7 +1958,7 @@ class Multimap(Handle, Generic[V]):
         return self._call(timeout, "contains_key", key, read=read)
 
     def put(self, key: Key, value: V, *, timeout: float | None = None) -> bool:
-        """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
+        """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes.
         """
         return self._call(timeout, "put", key, value)
@@ -1986,15 +1987,17 @@ class Multimap(Handle, Generic[V]):
         return self._call(timeout, "replace_values", key, self._copied(values))
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the number of all values. Each partition is counted at its own moment."""
+        """Returns the number of all values. The partitions are counted separately, not atomically."""
         return self._call(timeout, "size", read=read)
 
     def key_count(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
-        """Returns the number of keys that have values. Each partition is counted at its own moment."""
+        """Returns the number of keys that have values. The partitions are counted separately, not
+        atomically.
+        """
         return self._call(timeout, "key_count", read=read)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all values of all keys. Each partition is cleared at its own moment."""
+        """Removes all values of all keys. The partitions are cleared separately, not atomically."""
         return self._call(timeout, "clear")
 
     def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
@@ -2072,7 +2075,7 @@ class Group(Handle, Generic[V, M, R]):
 
         ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
         another client is the member ``id``, the call waits until that one leaves. So a program that was
-        killed can be restarted with its id at once, and joins when its former session has ended.
+        killed can be restarted with its id at once, and joins when its previous session has ended.
 
         ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
@@ -2096,7 +2099,7 @@ class Group(Handle, Generic[V, M, R]):
 
     def members(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Member[V]]:
         """Iterates over the members by id, with ``for``. Each page of up to 1,000 members and 256 KiB
-        is read at one moment.
+        is read atomically.
         """
         return self._iterate(timeout, "members", read=read)
 
@@ -2151,13 +2154,13 @@ class Group(Handle, Generic[V, M, R]):
 
 class SortedMap(Map[V]):
     """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
-    (strs by code point). It has all that :class:`Map` has, and finds neighbours, ranges and both ends.
+    (strs by code point). It has all methods of :class:`Map`, and finds neighbours, ranges and both ends.
 
-    A sorted map has one partition by default, so that each call sees and changes all entries at one moment:
+    A sorted map has one partition by default, so that each call sees and changes one consistent state:
     :meth:`first`, :meth:`pop_first` and :meth:`append` are atomic, and cost the same for ten entries and for
     a million. In return, one Raft group carries the whole load. With ``partitions`` (1 to 1,024), given when
     the map is created, keys are spread over many groups by their hash. Calls about one key then scale as in a
-    map, but whatever concerns the order asks all partitions, each at its own moment.
+    map, but a call that concerns the order asks each partition separately, and is not atomic.
 
     <!-- runnable -->
     ```python
@@ -2242,7 +2245,7 @@ class SortedMap(Map[V]):
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
-        Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment; :meth:`pages` shows
+        Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
         map is deleted meanwhile.
         """
@@ -2298,19 +2301,19 @@ class SortedMap(Map[V]):
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
-        Each entry is removed at its own moment, so others may see a part of the range. An entry that is added
+        The entries are removed one by one, so others may see a part of the range. An entry that is added
         meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
-        space, ``client.kv``, removes a range at one moment.
+        space, ``client.kv``, removes a range atomically.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
 
 class SortedSet(Set):
     """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-    point). It has all that :class:`Set` has, and finds neighbours, ranges and both ends.
+    point). It has all methods of :class:`Set`, and finds neighbours, ranges and both ends.
 
-    Like a sorted map, it has one partition by default, so that each call sees and changes all elements at one
-    moment. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
+    Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
+    state. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
     groups; see :class:`SortedMap`.
 
     <!-- runnable -->
@@ -2387,7 +2390,7 @@ class SortedSet(Set):
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
 
-        Elements are read in pages of up to 1,000, each at one moment; :meth:`pages` shows them with their
+        Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
         positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
         meanwhile.
         """
@@ -2433,7 +2436,7 @@ class SortedSet(Set):
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
-        Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that
+        Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that
         is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
         removed.
         """
@@ -2441,7 +2444,8 @@ class SortedSet(Set):
 
 
 class Latch(Handle):
-    """A count that clients count down, while others wait until it is 0: "go on when all five have started".
+    """A count that clients count down, while others wait until it is 0: "continue when all five have
+    started".
 
     ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
     give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
@@ -2481,16 +2485,17 @@ class Latch(Handle):
         return self._call(timeout, "count", read=read)
 
     def reset(self, count: int | None = None, *, timeout: float | None = None) -> None:
-        """Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0."""
+        """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
         return self._call(timeout, "reset", count)
 
 
 class Barrier(Handle):
-    """A place where a number of parties wait for each other. Any call is a party, also several of one client.
+    """A barrier at which a fixed number of parties wait for each other. Each call is a party, even if several
+    come from one client.
 
     :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
     :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
-    goes on.
+    continues.
 
     ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
     give the same number or none.
@@ -2527,8 +2532,8 @@ class Barrier(Handle):
     def enter(self, *, timeout: float | None = None) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, but BrokenBarrier. A
-        cancelled call leaves no party behind, which may take up to a second.
+        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, except BrokenBarrier.
+        A cancelled call leaves no party behind, which may take up to a second.
         """
         return self._obtain(timeout, "enter")
 
@@ -2555,7 +2560,7 @@ class Barrier(Handle):
 
 class IdGenerator(Handle):
     """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
-    is deleted, the next one of its name goes on behind them.
+    is deleted, the next one of its name continues after them.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
     waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
@@ -2586,7 +2591,7 @@ class IdGenerator(Handle):
         return self._call(timeout, "next")
 
     def take(self, count: int, *, timeout: float | None = None) -> range:
-        """Returns ``count`` ids that follow one another, and are higher than those of all calls that ended
+        """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
         before, apart from blocks that clients have fetched. Always waits for the cluster.
         """
         return self._call(timeout, "take", count)
@@ -2602,15 +2607,15 @@ class Log(Handle, Generic[V]):
     """Entries in the order of their appends, which all clients can read, and read again.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
-    goes on with each new entry. :meth:`consume` does so for a named consumer, whose position the cluster
-    remembers: after a restart of the program, or of the whole cluster, it goes on where it stopped.
+    also follows new entries. :meth:`consume` does so for a named consumer, whose position the cluster
+    remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
     :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
-    raises :class:`EntriesMissed`, which says how many, and can then go on.
+    raises :class:`EntriesMissed`, which says how many, and can then continue.
 
     Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets how fresh an answer must be; the default is the handle's level.
+    ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -2639,7 +2644,7 @@ class Log(Handle, Generic[V]):
 
     def append_many(self, values: Iterable[V], *, timeout: float | None = None) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-        and 1 MiB, all of them side by side or none.
+        and 1 MiB, either all of them, consecutively, or none.
         """
         return self._call(timeout, "append_many", self._copied(values))
 
@@ -2659,7 +2664,7 @@ class Log(Handle, Generic[V]):
         return self._iterate(timeout, "read", from_, read=read)
 
     def tail(self, from_: int | None = None, *, timeout: float | None = None) -> Items[LogEntry[V]]:
-        """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
+        """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it
         reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
         restored from a backup.
 
@@ -2676,8 +2681,8 @@ class Log(Handle, Generic[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
-        Raises EntriesMissed once if entries were removed unread. Iterate again to go on behind them. If the
-        cluster is restored from a backup, the consumer goes on at the position that was saved there.
+        Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
+        cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
         return self._iterate(timeout, "consume", consumer, from_)
 
@@ -2708,14 +2713,14 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "trim", before)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all entries. Indexes and consumers go on."""
+        """Removes all entries. Indexes keep growing, and consumers keep their positions."""
         return self._call(timeout, "clear")
 
     def retain(
         self, *, entries: int | None = None, size: int | None = None, age: float | None = None,
         timeout: float | None = None
     ) -> None:
-        """Sets what the log keeps at most from now on: a number of entries, the size of their values in
+        """Sets the log's retention limits: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
         exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
         """
@@ -2753,8 +2758,7 @@ class Machine(Handle):
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
-    reason that the machine gave. ``read`` sets how fresh the answer to a query must be; the default is the
-    handle's level.
+    reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
     """
 
     def call(self, command: str, *arguments: codec.Value, timeout: float | None = None) -> Any:
@@ -2796,8 +2800,8 @@ class Tree(Handle, Generic[V]):
     depth.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -2839,8 +2843,8 @@ class Tree(Handle, Generic[V]):
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
-        The node changes at one moment. A new node takes a second request: the first one finds that there is
-        nothing to set. If other clients remove and create the node in between, the call begins anew.
+        The change is atomic. A new node takes a second request: the first one finds that there is
+        nothing to set. If other clients remove and create the node in between, the call starts over.
         """
         return self._call(timeout, "put", path, value, recursive=recursive)
 
@@ -2861,7 +2865,7 @@ class Tree(Handle, Generic[V]):
         self, path: str, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
-        are no value.
+        are not a valid value.
         """
         return self._call(timeout, "get", path, default, read=read)
 
@@ -2890,7 +2894,7 @@ class Tree(Handle, Generic[V]):
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
         ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear at one moment; more of them in parts, from the end, so that no node is ever
+        150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever
         without its parent. If the call fails or is cancelled then, some may have been removed.
         """
         return self._call(timeout, "remove", path, recursive=recursive, revision=revision)
@@ -2899,7 +2903,7 @@ class Tree(Handle, Generic[V]):
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[str]:
         """Iterates over the names of the nodes right below ``path``, in order, with ``for``. Each page
-        of up to 1,000 is read at one moment. There are none if the node does not exist.
+        of up to 1,000 is read atomically. There are none if the node does not exist.
         """
         return self._iterate(timeout, "children", path, read=read)
 
@@ -2907,7 +2911,7 @@ class Tree(Handle, Generic[V]):
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
-        and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
+        and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically.
         """
         return self._iterate(timeout, "nodes", path, read=read)
 
@@ -2944,16 +2948,16 @@ class Kv(Handle, Generic[V]):
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
     grows. Some numbers are left out. The changes of a transaction have the same revision.
 
-    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or by itself with
-    :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier revision
-    than the oldest one raises ``Compacted``, which names that one. So does a revision from before the key
-    space was created, such as one of a deleted key space of the same name.
+    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
+    with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
+    revision than the oldest one raises ``Compacted``, which names that one. So does a revision from before
+    the key space was created, such as one of a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
-    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
-    answer must be; the default is the handle's level.
+    write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
+    level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -2997,7 +3001,7 @@ class Kv(Handle, Generic[V]):
         timeout: float | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
-        that revision. Raises Unreadable if the stored bytes are no value.
+        that revision. Raises Unreadable if the stored bytes are not a valid value.
         """
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
@@ -3049,8 +3053,8 @@ class Kv(Handle, Generic[V]):
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
         timeout: float | None = None
     ) -> TransactionResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
-        moment. Without checks it runs ``then``.
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
+        Without checks it runs ``then``.
 
         Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
         transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
@@ -3127,7 +3131,7 @@ class Kv(Handle, Generic[V]):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         timeout: float | None = None
     ) -> bool:
-        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment however
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically, however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
         :meth:`clear`.
 
@@ -3136,7 +3140,7 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
     def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all entries at one moment. Earlier revisions can still be read."""
+        """Removes all entries atomically. Earlier revisions can still be read."""
         return self._call(timeout, "clear")
 
     def grant(self, ttl: float | None = None, *, timeout: float | None = None) -> KvLease:
@@ -3161,9 +3165,9 @@ class Kv(Handle, Generic[V]):
         return self._iterate(timeout, "leases", read=read)
 
     def compact(self, revision: int, *, timeout: float | None = None) -> None:
-        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
         can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision
-        than the present one.
+        than the current one.
         """
         return self._call(timeout, "compact", revision)
 
@@ -3205,15 +3209,15 @@ class Etcd(Handle):
 
     Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
     Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
-    Texts that are given as keys and values stand for their UTF-8.
+    Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
-    a restore from a backup, and if the key space is deleted and created again, the revisions go on
+    a restore from a backup, and if the key space is deleted and created again, the revisions continue
     1,000,000,000 higher.
 
-    Programs that need no etcd have more from :class:`Kv`. Every call waits for the
-    cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect exactly
-    once. ``read`` sets how fresh an answer must be; the default is the handle's level.
+    Programs that need no compatibility with etcd are better served by :class:`Kv`. Every call waits
+    for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect
+    exactly once. ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -3285,8 +3289,7 @@ class Etcd(Handle):
         self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
         timeout: float | None = None
     ) -> EtcdResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
-        moment.
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
         rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
@@ -3328,7 +3331,7 @@ class Etcd(Handle):
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, timeout: float | None = None
     ) -> int:
-        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
         Returns how many there were. Without an argument it removes all entries.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
@@ -3341,7 +3344,7 @@ class Etcd(Handle):
 
     def renew(self, lease: int, *, timeout: float | None = None) -> bool:
         """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
-        such as a change of leaders, also starts it again, up to five minutes.
+        such as a leader change, also starts it again, up to five minutes.
         """
         return self._call(timeout, "renew", lease)
 
@@ -3368,8 +3371,8 @@ class Etcd(Handle):
         return self._call(timeout, "lease_keys", lease, read=read)
 
     def compact(self, revision: int, *, timeout: float | None = None) -> None:
-        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
-        can begin there. Raises CommandRefused for a later revision than the present one, and Compacted if
+        """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
+        can begin there. Raises CommandRefused for a later revision than the current one, and Compacted if
         an earlier call named this revision or a later one.
         """
         return self._call(timeout, "compact", revision)
@@ -3432,7 +3435,7 @@ class Session(Remote):
 
 
 class Together(Openers):
-    """Opens primitives that lie together, so that :meth:`transact` can change them at once; see
+    """Opens co-located primitives, so that :meth:`transact` can change them at once; see
     :meth:`Client.together`.
 
     Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
@@ -3441,7 +3444,7 @@ class Together(Openers):
 
     @property
     def key(self) -> str:
-        """What the primitives have in common, in NFC."""
+        """The key that the primitives share, in NFC."""
         return self._find().key
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
@@ -3545,14 +3548,14 @@ class Task(Held, Generic[V]):
     ``with task:`` runs a block and then completes the task. If the block raises an error, the task fails
     and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
     does not count. If the lease is lost, ``task.lost`` is true then, and leaving the block raises
-    SessionLost. If only the time limit is over, the block goes on, and :attr:`lost` is true after it:
+    SessionLost. If only the timeout expires, the block continues, and :attr:`lost` is true after it:
     another worker may have the task. To choose another pause, or to give the task up, call :meth:`fail`
     in the block.
 
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
-    its lease was lost or its time limit is over, and another worker may have the task now.
-    ``remaining()`` counts both the lease and the time limit.
+    its lease was lost or its timeout has expired, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the timeout.
     """
 
     @property
@@ -3567,19 +3570,19 @@ class Task(Held, Generic[V]):
 
     @property
     def priority(self) -> int:
-        """What the task was submitted with."""
+        """The value that was submitted."""
         return self._find().priority
 
     @property
     def value(self) -> V:
-        """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
-                value.
+        """The value that was submitted; a ``quorate.Unreadable`` if another client sent bytes that are not a
+                valid value.
         """
         return self._find().value
 
     @property
     def state(self) -> str:
-        """As for other grants. It is also ``lost`` if the task was removed, or its time limit was over, when
+        """As for other grants. It is also ``lost`` if the task was removed, or its timeout had expired, when
         the worker finished or extended it.
         """
         return self._find().state
@@ -3595,7 +3598,7 @@ class Task(Held, Generic[V]):
         return self._call(timeout, "fail", retry_in)
 
     def extend(self, limit: float | None, *, timeout: float | None = None) -> bool:
-        """Sets a new time limit, in seconds from now; None: no limit. Returns False if the worker does not
+        """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not
         have the task any more.
         """
         return self._call(timeout, "extend", limit)
@@ -3632,7 +3635,7 @@ class WriteGrant(Held):
         """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
         Returns False if it was already lost or released.
 
-        The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+        The token stays the same. If the call is cancelled, the downgrade continues in the background.
         """
         return self._call(timeout, "downgrade")
 
@@ -3705,14 +3708,14 @@ class Round(Held):
 
 class KvLease(Held):
     """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
-    at one moment, more in parts.
+    atomically, more in parts.
 
     A lease without a time to live lasts as long as this client's session, so the entries show that the
     program is alive. ``with lease:`` runs a block and then ends the lease. If the session is lost, the
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
-    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
+    After an outage of the cluster, such as a leader change, that time starts again, up to five minutes.
     :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
     :meth:`info`. A lease can be entered once.
     """

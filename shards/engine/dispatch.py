@@ -22,6 +22,7 @@ from quorate.router.wire.frames import (
     encode_control,
     malformed,
 )
+from quorate.router.wire.status import Hash, Hashes, NodeStatus
 from quorate.router.wire.watchframes import decode_watch
 from quorate.shards.engine.access.audit import Audit, Outcome
 from quorate.shards.engine.access.control import AccessControl
@@ -62,7 +63,7 @@ class Dispatch:
         self, context: NodeContext, *, sessions: dict[int, bytes], partitions: KnownPartitions,
         routing: Routing, access: AccessControl, audit: Audit,
         administer: Callable[[int, Guard, list[Any]], None], watch: Callable[[int, int, bytes], None],
-        describe: Callable[[], dict[str, Any]], ask_hashes: Callable[[int, int, int], None],
+        describe: Callable[[], NodeStatus], ask_hashes: Callable[[int, int, int], None],
         sections: Mapping[int, Callable[[int, NodeId, bytes], None]],
     ) -> None:
         """``administer`` and ``watch`` take the frames for administration and watches, and ``sections`` those
@@ -249,12 +250,12 @@ class Dispatch:
             self._send_status(asked, {})
 
     def answer_status(
-        self, connection: int, request: int, hashes: list[dict[str, Any]], missing: list[list[int]]
+        self, connection: int, request: int, hashes: list[Hash], missing: list[list[int]]
     ) -> None:
         """Answers a STATUS_REQUEST for the hashes of replicas."""
         self._send_status([(connection, request)], {"hashes": hashes, "hashes_missing": missing})
 
-    def _send_status(self, asked: list[tuple[int, int]], more: dict[str, Any]) -> None:
+    def _send_status(self, asked: list[tuple[int, int]], more: Hashes) -> None:
         """Sends the status, with ``more`` fields, to all connections that have asked for it."""
         try:
             value = encode_status({**self._describe(), **more})

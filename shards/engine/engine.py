@@ -35,13 +35,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo, ShardMap
+from quorate.router.wire.status import Counters, DatabaseKey, Hash
 from quorate.shards.engine.access.audit import Audit, Caller, NoAudit
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
@@ -259,11 +260,12 @@ class Engine:
         ]
         return sorted({*behind, *self.snapshots.catching_up()})
 
-    def _measurements(self) -> dict[str, Any]:
+    def _measurements(self) -> Counters:
         """The counters of this node, for its status."""
         database = self._process.database()
+        database_key: DatabaseKey = {} if database is None else {"database": database}
         return {
-            **({} if database is None else {"database": database}),
+            **database_key,
             "usage": self._process.usage(len(self.groups)), "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sent, "installed": self.snapshots.installed},
@@ -652,7 +654,7 @@ class Engine:
             answered(decoded.code, decoded.result)
 
     def _answer_status(
-        self, connection: int, request: int, hashes: list[dict[str, Any]], missing: list[list[int]]
+        self, connection: int, request: int, hashes: list[Hash], missing: list[list[int]]
     ) -> None:
         self._dispatch.answer_status(connection, request, hashes, missing)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorate.router.wire.status import Counters
 from quorate.shards.engine.access.audit import Audit, Caller, note_quota
 from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.access.control import AccessControl
@@ -34,7 +35,7 @@ class Serving:
     def __init__(
         self, context: NodeContext, *, routing: Routing, partitions: KnownPartitions, snapshots: Snapshots,
         jobs: Jobs, journal: Journal, process: Process, audit: Audit,
-        measurements: Callable[[], dict[str, Any]], is_ready: Callable[[], bool],
+        measurements: Callable[[], Counters], is_ready: Callable[[], bool],
     ) -> None:
         self._context: Final = context
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
@@ -50,7 +51,7 @@ class Serving:
         status = Status(
             node=context.node, cluster=context.cluster, groups=context.groups.all,
             connected_peers=context.connected_peers, levels=context.forwarding.levels,
-            callers=clients.callers, figures=measurements, snapshots=snapshots.describe,
+            callers=clients.callers, counters=measurements, snapshots=snapshots.describe,
             differing=jobs.replica_comparisons.differing, is_ready=is_ready,
         )
         self._admin: Final[Administration] = self._create_admin(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from quorate.router.wire.answers import NodeCondition
+from quorate.router.wire.status import Database, ResourceUse
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.monitoring.condition import condition
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
@@ -36,7 +38,7 @@ class SelfDescription:
         """Answers :meth:`use_of` with ``count`` from now on. Called once the cluster has a quota."""
         self._count = count
 
-    def usage(self, groups: int) -> dict[str, Any] | None:
+    def usage(self, groups: int) -> ResourceUse | None:
         """The process's CPU time and memory."""
         return self._usage.describe(groups)
 
@@ -44,11 +46,11 @@ class SelfDescription:
         """The node's part of a support bundle."""
         return {} if self._node is None else report(self._config, self._node)
 
-    def condition(self) -> dict[str, Any]:
+    def condition(self) -> NodeCondition:
         """Its present condition, for dashboards."""
         return {} if self._node is None else condition(self._node, self._dashboard)
 
-    def database(self) -> dict[str, Any] | None:
+    def database(self) -> Database | None:
         """The database that keeps the cluster's data, and the processes on it."""
         database = None if self._node is None else self._node.database
         return None if database is None else database.describe()

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import trio
 
@@ -22,6 +22,7 @@ from quorate.bench.verify.world.clock import Clock
 from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import NodeId
+from quorate.router.wire.status import ResourceUse
 from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -165,9 +166,9 @@ class SimPlatform:
         self.require()
         return self._clock.monotonic_us()
 
-    def describe(self, groups: int) -> dict[str, Any]:
+    def describe(self, groups: int) -> ResourceUse:
         """Nothing: usage is not measured here."""
-        return {}
+        return cast(ResourceUse, {})
 
     @contextmanager
     def open_store(self, config: NodeConfig) -> Iterator[NodeStore]:

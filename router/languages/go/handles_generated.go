@@ -14,7 +14,7 @@ var methodClient_Reach = method{path: "/quorate.v1.ClientService/Reach", reads: 
 //
 // Fails with [ErrUnavailable] as soon as every known address has refused, with the reason for each:
 // connection refused, unknown host name, or another protocol. Addresses that do not answer are tried until
-// the caller's time limit.
+// the caller's timeout.
 func (h *Client) Reach(ctx context.Context) error {
 	s := newStep(&h.handle, &methodClient_Reach, nil, getNothing)
 	return s.do(ctx)
@@ -159,7 +159,7 @@ func (h *HeldLocks) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -173,9 +173,9 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
 // true differ.
 //
-// Other clients may store bytes that are no value, or no key. Get then fails with [ErrUnreadable]. Listings,
-// watches and GetMany go on and give an [ErrUnreadable] in the place of the value or key. Such an entry can
-// be removed, and its value replaced, like any other.
+// Other clients may store bytes that are not a valid value or key. Get then fails with [ErrUnreadable].
+// Listings, watches and GetMany continue, and return an [ErrUnreadable] in place of the value or key. Such an
+// entry can be removed, and its value replaced, like any other.
 //
 // A map has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
 // created. Each entry lives in one of them, by its key's hash. Calls about one entry are linearizable. A call
@@ -193,8 +193,8 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // ask for it can still change the entry.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type Map[K comparable, V any] struct{ handle }
 
 // MapOf returns a [Map], without I/O.
@@ -224,7 +224,7 @@ func (h MapSteps[K, V]) Get(key K, options ...Option) OptionalStep[V] {
 }
 
 // Get returns the value of key, or nothing if there is no entry. Fails with [ErrUnreadable] if the stored
-// bytes are no value.
+// bytes are not a valid value.
 //
 // Options: [WithRead].
 func (h Map[K, V]) Get(ctx context.Context, key K, options ...Option) (V, bool, error) {
@@ -381,8 +381,8 @@ func (h MapSteps[K, V]) Pop(key K) OptionalStep[V] {
 	return OptionalStep[V]{s}
 }
 
-// Pop removes the entry and returns its value, or nothing if there is none, at one moment: of several
-// callers, one gets the value. If the stored bytes are no value, the entry is removed all the same, and
+// Pop removes the entry and returns its value, or nothing if there is none. It is atomic: of several callers,
+// one gets the value. If the stored bytes are not a valid value, the entry is still removed, and
 // [ErrUnreadable] is raised. A call that is cancelled, or fails without an outcome, may have removed the
 // entry.
 func (h Map[K, V]) Pop(ctx context.Context, key K) (V, bool, error) {
@@ -435,7 +435,7 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
 // as 0; without WithCreate it fails with [ErrNotFound]. The expiry stays. Fails with [ErrInvalidArgument] if
-// the value is no int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true).
 func (h Map[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
@@ -457,7 +457,7 @@ func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added]
 //
 // A missing entry counts as 0. With WithTTL, a new member lets the entry expire that many seconds from now;
 // otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put again.
-// Fails with [ErrInvalidArgument] if the value is no int.
+// Fails with [ErrInvalidArgument] if the value is not an int.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Map[K, V]) AddOnce(ctx context.Context, key K, member K, options ...Option) (Added, error) {
@@ -507,7 +507,7 @@ func (h MapSteps[K, V]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of entries. Each partition is counted at its own moment.
+// Size returns the number of entries. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h Map[K, V]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -522,7 +522,7 @@ func (h MapSteps[K, V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all entries. Each partition is cleared at its own moment.
+// Clear removes all entries. The partitions are cleared separately, not atomically.
 func (h Map[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -537,7 +537,7 @@ func (h MapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V] {
 }
 
 // GetMany returns the values of those keys that have entries. Each page of up to 1,000 keys and 256 KiB of
-// one partition is read at one moment.
+// one partition is read atomically.
 //
 // Options: [WithRead].
 func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -564,8 +564,8 @@ func (h Map[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option
 var methodMap_Items = method{path: "/quorate.v1.MapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
-// of one partition is read at one moment. An entry that exists throughout comes exactly once; one that is put
-// or removed meanwhile may be missing.
+// of one partition is read atomically. An entry that exists throughout comes exactly once; one that is put or
+// removed meanwhile may be missing.
 //
 // Options: [WithRead].
 func (h Map[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -644,7 +644,7 @@ func (h MapSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Map[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -765,7 +765,7 @@ func (h *KeyGrant) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *KeyGrant) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -774,8 +774,8 @@ func (h *KeyGrant) ReleaseContext(ctx context.Context) (bool, error) {
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Arguments must be ints of 64
-// bits; anything else fails with [ErrInvalidArgument]. Read sets how fresh an answer must be; the default is
-// the handle's level.
+// bits; anything else fails with [ErrInvalidArgument]. Read sets the consistency level of a read; the default
+// is the handle's.
 type Counter struct{ handle }
 
 // Counter: returns a [Counter], without I/O.
@@ -919,7 +919,7 @@ func (h CounterSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Counter) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -945,7 +945,7 @@ func (h Counter) Position(ctx context.Context) (Position, bool, error) {
 // resource reject lower tokens.
 //
 // WithDelay protects resources that do not check tokens: if the client's session ends before the release, the
-// lock stays closed for this many seconds. A client that was cut off has that time to notice.
+// lock stays closed for this many seconds. A partitioned client has that time to notice.
 type Lock struct{ handle }
 
 // Lock: returns a [Lock], without I/O.
@@ -1021,7 +1021,7 @@ func (h LockSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Lock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -1094,7 +1094,7 @@ func (h *Grant) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -1106,15 +1106,15 @@ func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
 // [ErrTooLarge], before it is sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and
 // true differ, and the order of keys does not matter. A value that is unset reads as nothing.
 //
-// Other clients may store bytes that are no value. Get and GetAndSet then raise [ErrUnreadable]. Entry and
-// watches give it in the place of the value. It can be set anew and unset like any other.
+// Other clients may store bytes that are not a valid value. Get and GetAndSet then raise [ErrUnreadable].
+// Entry and watches return it in place of the value. It can be set again and unset like any other.
 //
 // TTL is a time to live, above 0. It counts by the cluster's replicated time: a value never expires early,
 // but may be seen a little longer. Setting it again without TTL makes it permanent.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type Value[V any] struct{ handle }
 
 // ValueOf returns a [Value], without I/O.
@@ -1142,8 +1142,8 @@ func (h ValueSteps[V]) Get(options ...Option) OptionalStep[V] {
 	return OptionalStep[V]{s}
 }
 
-// Get returns the value, or nothing if it is unset. Fails with [ErrUnreadable] if the stored bytes are no
-// value.
+// Get returns the value, or nothing if it is unset. Fails with [ErrUnreadable] if the stored bytes are not a
+// valid value.
 //
 // Options: [WithRead].
 func (h Value[V]) Get(ctx context.Context, options ...Option) (V, bool, error) {
@@ -1191,7 +1191,7 @@ func (h ValueSteps[V]) GetAndSet(value V, options ...Option) OptionalStep[V] {
 }
 
 // GetAndSet sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
-// were no value, the new one is set all the same, and [ErrUnreadable] is raised.
+// were not a valid value, the new one is still set, and [ErrUnreadable] is raised.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Value[V]) GetAndSet(ctx context.Context, value V, options ...Option) (V, bool, error) {
@@ -1287,7 +1287,7 @@ func (h ValueSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Value[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -1311,7 +1311,8 @@ func (h Value[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
 // else fails with [ErrInvalidArgument], or [ErrTooLarge], before it is sent. Other clients may store bytes
-// that are no element. Listings and watches give a [ErrUnreadable] in their place, which Remove accepts.
+// that are not a valid element. Listings and watches return a [ErrUnreadable] in their place, which Remove
+// accepts.
 //
 // A set has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
 // created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
@@ -1324,8 +1325,8 @@ func (h Value[V]) Position(ctx context.Context) (Position, bool, error) {
 // element is the event's key; there is no value.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type Set[K comparable] struct{ handle }
 
 // SetOf returns a [Set], without I/O.
@@ -1447,7 +1448,7 @@ func (h SetSteps[K]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of elements. Each partition is counted at its own moment.
+// Size returns the number of elements. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h Set[K]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -1462,7 +1463,7 @@ func (h SetSteps[K]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all elements. Each partition is cleared at its own moment.
+// Clear removes all elements. The partitions are cleared separately, not atomically.
 func (h Set[K]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -1470,7 +1471,7 @@ func (h Set[K]) Clear(ctx context.Context) error {
 var methodSet_Elements = method{path: "/quorate.v1.SetService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Elements iterates over the elements, in no particular order. Each page of up to 1,000 elements and 256 KiB
-// of one partition is read at one moment. An element that exists throughout comes exactly once; one that is
+// of one partition is read atomically. An element that exists throughout comes exactly once; one that is
 // added or removed meanwhile may be missing.
 //
 // Options: [WithRead].
@@ -1530,7 +1531,7 @@ func (h SetSteps[K]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Set[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -1561,12 +1562,12 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 // returns to its place. **An element is lost** if the client dies, or loses its lease, after the queue has
 // delivered it: there is no acknowledgement, and each element is delivered at most once.
 //
-// Other clients may offer bytes that are no value. Poll and Take remove such an element and raise
-// [ErrUnreadable], whose WithData has the bytes. Peek raises it, too. Listings and watches go on and give it
-// in the place of the element.
+// Other clients may offer bytes that are not a valid value. Poll and Take remove such an element and raise
+// [ErrUnreadable], whose WithData has the bytes. Peek raises it, too. Listings and watches continue, and
+// return it in place of the element.
 //
-// Every call waits for the cluster and fails with QuorateError if that fails. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// Every call waits for the cluster and fails with QuorateError if that fails. Read sets the consistency level
+// of a read; the default is the handle's.
 type Queue[V any] struct{ handle }
 
 // QueueOf returns a [Queue], without I/O.
@@ -1609,9 +1610,9 @@ func (h QueueSteps[V]) OfferMany(values []V) *Step[struct{}] {
 	return s
 }
 
-// OfferMany appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-// side by side or none. Fails with [ErrQueueFull] when a command finds no room; its offered says how many
-// elements were appended before.
+// OfferMany appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all
+// of them, consecutively, or none. Fails with [ErrQueueFull] when a command finds no room; its offered says
+// how many elements were appended before.
 func (h Queue[V]) OfferMany(ctx context.Context, values []V) error {
 	return h.Step().OfferMany(values).do(ctx)
 }
@@ -1693,7 +1694,7 @@ func (h Queue[V]) Clear(ctx context.Context) error {
 var methodQueue_Elements = method{path: "/quorate.v1.QueueService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Elements iterates over the elements in their order, and leaves them in the queue. Each page of up to 1,000
-// elements and 256 KiB is read at one moment.
+// elements and 256 KiB is read atomically.
 //
 // Options: [WithRead].
 func (h Queue[V]) Elements(ctx context.Context, options ...Option) iter.Seq2[V, error] {
@@ -1738,7 +1739,7 @@ func (h QueueSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Queue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -1762,7 +1763,7 @@ func (h Queue[V]) Position(ctx context.Context) (Position, bool, error) {
 // they came.
 //
 // Term.Term is the fencing token. Send it along with the leader's requests, and have their receivers reject
-// lower ones: only that stops a former leader that does not know yet that it was replaced.
+// lower ones: only that stops a previous leader that does not know yet that it was replaced.
 //
 // A client may campaign several times at once; each is a candidate of its own. Observe follows the leaders.
 type Election[V any] struct{ handle }
@@ -1824,7 +1825,7 @@ func (h ElectionSteps[V]) Leadership(options ...Option) *Step[Leadership[V]] {
 }
 
 // Leadership returns the leader and all waiting candidates in their order. It reads them in pages of up to
-// 1,000 candidates and 256 KiB, each at one moment.
+// 1,000 candidates and 256 KiB, each atomically.
 //
 // Options: [WithRead].
 func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leadership[V], error) {
@@ -1933,7 +1934,7 @@ func (h ElectionSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Election[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -1989,7 +1990,7 @@ func (h *Term) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Term) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -2001,8 +2002,8 @@ func (h *Term) ReleaseContext(ctx context.Context) (bool, error) {
 // elements at any time, so an index that you learned earlier may now be another element's.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type List[V any] struct{ handle }
 
 // ListOf returns a [List], without I/O.
@@ -2108,7 +2109,7 @@ func (h ListSteps[V]) Pop(options ...Option) *Step[V] {
 }
 
 // Pop removes the element at WithIndex and returns it. Fails with [ErrNotFound] if there is none. An element
-// whose bytes are no value is removed, too, but [ErrUnreadable] is raised.
+// whose bytes are not a valid value is removed, too, but [ErrUnreadable] is raised.
 //
 // Options: [WithIndex] (Default: -1).
 func (h List[V]) Pop(ctx context.Context, options ...Option) (V, error) {
@@ -2142,7 +2143,7 @@ func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
 // Index returns the index of the first element from WithStart on that is value, or nothing. 1, 1.0 and true
 // differ; the order of dicts' keys does not matter.
 //
-// Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be missed. For a
+// Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed. For a
 // value that contains a dict with several keys, the client reads the elements itself, like Slice.
 //
 // Options: [WithStart], [WithRead].
@@ -2181,7 +2182,7 @@ func (h List[V]) Clear(ctx context.Context) error {
 var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, lists: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
 
 // Slice iterates over the elements from WithStart up to but not including WithStop (nothing: to the end).
-// Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment. If other clients
+// Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If other clients
 // insert or remove elements meanwhile, some elements may come twice or not at all.
 //
 // Options: [WithStart], [WithStop], [WithRead].
@@ -2196,7 +2197,7 @@ var methodList_Watch = method{path: "/quorate.v1.ListService/Watch", position: 2
 // "cleared"; an event's key is the index at that moment. The options are those of "watch".
 //
 // With "initial", the elements come first, as "listed" events. Changes among those that are already listed
-// may come in between. So a copy is true if it applies each event at its index, and takes "listed" like
+// may come in between. So a copy stays correct if it applies each event at its index, and takes "listed" like
 // "inserted".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
@@ -2230,7 +2231,7 @@ func (h ListSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h List[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -2253,24 +2254,24 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // WorkQueue: tasks for workers. Each task is given to one worker at a time, until one completes it.
 //
 // A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
-// dies, hangs as a whole or is cut off from the cluster, the lease ends and the next worker gets the task.
-// The former worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
-// worker is lost before the cluster knows that the task is done. task.Token is a fencing token: send it along
-// with changes outside the cluster, and reject lower tokens for the same task there.
+// dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task. The
+// previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a worker
+// is lost before the cluster knows that the task is done. task.Token is a fencing token: send it along with
+// changes outside the cluster, and reject lower tokens for the same task there.
 //
 // Workers get tasks with a higher WithPriority first, and those of equal priority in the order in which they
 // were submitted. A task that is returned takes its old place.
 //
 // WithAttempts (from 1) limits how often a task may fail, if it is given when the queue is created. After
-// that the task is a dead letter: DeadLetters lists them, and Retry has one tried again. Without it, a task
-// is tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Give it in
-// every program: the first write creates the queue, even if it is a worker's.
+// that the task is a dead letter: DeadLetters lists them, and Retry queues one again. Without it, a task is
+// tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Give it in every
+// program: the first write creates the queue, even if it is a worker's.
 //
-// A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
+// A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
 // WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its Reason says so.
 //
 // Tasks are values like a map's. Every call waits for the cluster and fails with QuorateError if that fails.
-// Read sets how fresh an answer must be; the default is the handle's level.
+// Read sets the consistency level of a read; the default is the handle's.
 type WorkQueue[V any] struct{ handle }
 
 // WorkQueueOf returns a [WorkQueue], without I/O.
@@ -2337,8 +2338,8 @@ func (h WorkQueueSteps[V]) Take(options ...Option) *Step[*Task[V]] {
 
 // Take waits for a task and returns it. Waiting workers are served in the order of their calls.
 //
-// After WithTimeLimit seconds another worker gets the task, although this one lives, unless it is finished or
-// Extend was called. Use it for work that may hang.
+// After WithTimeLimit seconds another worker gets the task, even if this one is alive, unless it is finished
+// or Extend was called. Use it for work that may hang.
 //
 // Fails with [ErrSessionLost] if the lease is lost while waiting, [ErrOverloaded] if too many workers wait. A
 // cancelled call leaves the queue as it was, which may take up to a second.
@@ -2404,7 +2405,7 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// SetLimits limits what all workers together get from now on, and replaces the former limits. nothing: no
+// SetLimits limits what all workers together get from now on, and replaces the previous limits. nothing: no
 // limit.
 //
 // - WithRate tasks start in WithPer seconds, at even intervals. Each attempt counts. After a pause, WithBurst
@@ -2531,7 +2532,7 @@ func (h WorkQueue[V]) Clear(ctx context.Context, options ...Option) (int64, bool
 var methodWorkQueue_Tasks = method{path: "/quorate.v1.WorkQueueService/Tasks", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Tasks iterates over all tasks by id, dead letters included. Each page of up to 1,000 tasks and 256 KiB is
-// read at one moment.
+// read atomically.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) Tasks(ctx context.Context, options ...Option) iter.Seq2[TaskInfo[V], error] {
@@ -2587,7 +2588,7 @@ func (h WorkQueueSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h WorkQueue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -2654,7 +2655,7 @@ func (h TaskSteps[V]) Extend(limit time.Duration) *Step[bool] {
 	return s
 }
 
-// Extend sets a new time limit, from now; nothing: no limit. Returns false if the worker does not have the
+// Extend sets a new timeout, from now; nothing: no timeout. Returns false if the worker does not have the
 // task any more.
 func (h *Task[V]) Extend(ctx context.Context, limit time.Duration) (bool, error) {
 	return h.Step().Extend(limit).run(ctx)
@@ -2675,7 +2676,7 @@ func (h *Task[V]) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -2684,7 +2685,7 @@ func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 //
 // WithPermits is their number if this call creates the semaphore; without it there is one. Another handle
 // must give the same number or none. Resize changes the number later. Handles may then give the first number,
-// the present one or none.
+// the current one or none.
 //
 // Each grant has a fencing token, permit.Token, higher than all earlier ones. Any task may hold several
 // grants, and only the grant itself releases its permits.
@@ -2789,7 +2790,7 @@ func (h Semaphore) Counts(ctx context.Context, options ...Option) (PermitCounts,
 
 var methodSemaphore_Holders = method{path: "/quorate.v1.SemaphoreService/Holders", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Holders iterates over the grants. Each page of up to 1,000 is read at one moment.
+// Holders iterates over the grants. Each page of up to 1,000 is read atomically.
 //
 // Options: [WithRead].
 func (h Semaphore) Holders(ctx context.Context, options ...Option) iter.Seq2[PermitHolder, error] {
@@ -2822,7 +2823,7 @@ func (h SemaphoreSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Semaphore) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -2865,15 +2866,15 @@ func (h *Permit) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Permit) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
 
 // ReadWriteLock is a lock for many readers or one writer at a time, among all clients of the cluster.
 //
-// A writer's fencing token, Grant.Token, is higher than those of all former holders. Send it along with each
-// write, and have the resource reject lower tokens than that of the last writer.
+// A writer's fencing token, Grant.Token, is higher than those of all previous holders. Send it along with
+// each write, and have the resource reject lower tokens than that of the last writer.
 type ReadWriteLock struct{ handle }
 
 // ReadWriteLock: returns a [ReadWriteLock], without I/O.
@@ -2895,7 +2896,7 @@ func (h ReadWriteLock) Step() ReadWriteLockSteps {
 
 var methodReadWriteLock_Holders = method{path: "/quorate.v1.ReadWriteLockService/Holders", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Holders iterates over the holders. Each page of up to 1,000 is read at one moment.
+// Holders iterates over the holders. Each page of up to 1,000 is read atomically.
 //
 // Options: [WithRead].
 func (h ReadWriteLock) Holders(ctx context.Context, options ...Option) iter.Seq2[ReadWriteHolder, error] {
@@ -2928,7 +2929,7 @@ func (h ReadWriteLockSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h ReadWriteLock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -3018,7 +3019,7 @@ func (h *ReadGrant) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *ReadGrant) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -3089,7 +3090,7 @@ func (h WriteGrantSteps) Downgrade() *Step[bool] {
 // Downgrade keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
 // Returns false if it was already lost or released.
 //
-// The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+// The token stays the same. If the call is cancelled, the downgrade continues in the background.
 func (h *WriteGrant) Downgrade(ctx context.Context) (bool, error) {
 	return h.Step().Downgrade().run(ctx)
 }
@@ -3109,7 +3110,7 @@ func (h *WriteGrant) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *WriteGrant) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
@@ -3131,8 +3132,8 @@ func (h *WriteGrant) ReleaseContext(ctx context.Context) (bool, error) {
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Numbers must be ints of 64 bits;
-// anything else fails with [ErrInvalidArgument]. Read sets how fresh an answer must be; the default is the
-// handle's level.
+// anything else fails with [ErrInvalidArgument]. Read sets the consistency level of a read; the default is
+// the handle's.
 type CounterMap[K comparable] struct{ handle }
 
 // CounterMapOf returns a [CounterMap], without I/O.
@@ -3194,7 +3195,7 @@ func (h CounterMapSteps[K]) GetMany(keys []K, options ...Option) *Step[map[K]int
 }
 
 // GetMany returns the numbers of those keys that have entries. Each page of up to 1,000 keys of one partition
-// is read at one moment.
+// is read atomically.
 //
 // Options: [WithRead].
 func (h CounterMap[K]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]int64, error) {
@@ -3363,7 +3364,7 @@ func (h CounterMapSteps[K]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of entries. Each partition is counted at its own moment.
+// Size returns the number of entries. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h CounterMap[K]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -3378,8 +3379,8 @@ func (h CounterMapSteps[K]) Total(options ...Option) *Step[int64] {
 	return s
 }
 
-// Total returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-// moment.
+// Total returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately, not
+// atomically.
 //
 // Options: [WithRead].
 func (h CounterMap[K]) Total(ctx context.Context, options ...Option) (int64, error) {
@@ -3394,7 +3395,7 @@ func (h CounterMapSteps[K]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all entries. Each partition is cleared at its own moment.
+// Clear removes all entries. The partitions are cleared separately, not atomically.
 func (h CounterMap[K]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -3402,7 +3403,7 @@ func (h CounterMap[K]) Clear(ctx context.Context) error {
 var methodCounterMap_Items = method{path: "/quorate.v1.CounterMapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over keys and numbers, in no particular order. Each page of up to 1,000 entries of one
-// partition is read at one moment. An entry that exists throughout comes exactly once; one that is added or
+// partition is read atomically. An entry that exists throughout comes exactly once; one that is added or
 // removed meanwhile may be missing.
 //
 // Options: [WithRead].
@@ -3416,7 +3417,7 @@ var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/Mo
 // MostCommon iterates over keys and numbers, the highest number first, and ends after WithLimit entries
 // (nothing: all). It reads only what it returns, and a page of each partition.
 //
-// Each page is read at one moment. An entry whose number changes meanwhile may come twice or not at all.
+// Each page is read atomically. An entry whose number changes meanwhile may come twice or not at all.
 //
 // Options: [WithLimit], [WithRead].
 func (h CounterMap[K]) MostCommon(ctx context.Context, options ...Option) iter.Seq2[Pair[K, int64], error] {
@@ -3485,7 +3486,7 @@ func (h CounterMapSteps[K]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h CounterMap[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -3515,12 +3516,12 @@ func (h CounterMap[K]) Position(ctx context.Context) (Position, bool, error) {
 // created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
 // A call about several keys is atomic within a partition at most.
 //
-// Other clients may store bytes that are no value. Listings and watches give a [ErrUnreadable] in their
-// place.
+// Other clients may store bytes that are not a valid value. Listings and watches return a [ErrUnreadable] in
+// their place.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type Multimap[K comparable, V any] struct{ handle }
 
 // MultimapOf returns a [Multimap], without I/O.
@@ -3550,7 +3551,7 @@ func (h MultimapSteps[K, V]) Get(key K, options ...Option) *Step[[]V] {
 }
 
 // Get returns the values of key in the order in which they were put; none if it has none. Up to 1,000 values
-// and 256 KiB are read at one moment; for more, see Values.
+// and 256 KiB are read atomically; for more, see Values.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Get(ctx context.Context, key K, options ...Option) ([]V, error) {
@@ -3560,8 +3561,8 @@ func (h Multimap[K, V]) Get(ctx context.Context, key K, options ...Option) ([]V,
 var methodMultimap_Values = method{path: "/quorate.v1.MultimapService/Values", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // Values iterates over the values of key, in the order in which they were put. Each page of up to 1,000
-// values and 256 KiB is read at one moment. A value that exists throughout comes exactly once; one that is
-// put or removed meanwhile may be missing.
+// values and 256 KiB is read atomically. A value that exists throughout comes exactly once; one that is put
+// or removed meanwhile may be missing.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Values(ctx context.Context, key K, options ...Option) iter.Seq2[V, error] {
@@ -3629,7 +3630,7 @@ func (h MultimapSteps[K, V]) Put(key K, value V) *Step[bool] {
 	return s
 }
 
-// Put adds value behind the other values of key. Returns false if the key already had it; then nothing
+// Put adds value after the other values of key. Returns false if the key already had it; then nothing
 // changes.
 func (h Multimap[K, V]) Put(ctx context.Context, key K, value V) (bool, error) {
 	return h.Step().Put(key, value).run(ctx)
@@ -3706,7 +3707,7 @@ func (h MultimapSteps[K, V]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of all values. Each partition is counted at its own moment.
+// Size returns the number of all values. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -3721,7 +3722,8 @@ func (h MultimapSteps[K, V]) KeyCount(options ...Option) *Step[int64] {
 	return s
 }
 
-// KeyCount returns the number of keys that have values. Each partition is counted at its own moment.
+// KeyCount returns the number of keys that have values. The partitions are counted separately, not
+// atomically.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) KeyCount(ctx context.Context, options ...Option) (int64, error) {
@@ -3736,7 +3738,7 @@ func (h MultimapSteps[K, V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all values of all keys. Each partition is cleared at its own moment.
+// Clear removes all values of all keys. The partitions are cleared separately, not atomically.
 func (h Multimap[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -3807,7 +3809,7 @@ func (h MultimapSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Multimap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -3865,7 +3867,7 @@ func (h GroupSteps[K, V]) Join(id K, options ...Option) *Step[*Membership[K, V]]
 //
 // id names the member, and WithMetadata is a value of at most 64 KiB that all clients see. If another client
 // is the member id, the call waits until that one leaves. So a program that was killed can be restarted with
-// its id at once, and joins when its former session has ended.
+// its id at once, and joins when its previous session has ended.
 //
 // WithGrace: if the lease is lost, the member stays in the group for this many seconds, marked as lost. If it
 // joins again meanwhile, it gets the messages that wait for it. Without WithGrace it leaves at once.
@@ -3911,8 +3913,7 @@ func (h Group[K, V]) Member(ctx context.Context, id K, options ...Option) (Membe
 
 var methodGroup_Members = method{path: "/quorate.v1.GroupService/Members", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Members iterates over the members by id. Each page of up to 1,000 members and 256 KiB is read at one
-// moment.
+// Members iterates over the members by id. Each page of up to 1,000 members and 256 KiB is read atomically.
 //
 // Options: [WithRead].
 func (h Group[K, V]) Members(ctx context.Context, options ...Option) iter.Seq2[Member[K, V], error] {
@@ -4022,7 +4023,7 @@ func (h GroupSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Group[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -4128,19 +4129,19 @@ func (h *Membership[K, V]) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Membership[K, V]) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
 
 // SortedMap is a map whose entries are in the order of their keys: ints, then bytes, then strs, each in its
-// own order (strs by code point). It has all that Map has, and finds neighbours, ranges and both ends.
+// own order (strs by code point). It has all methods of Map, and finds neighbours, ranges and both ends.
 //
-// A sorted map has one partition by default, so that each call sees and changes all entries at one moment:
-// First, PopFirst and Append are atomic, and cost the same for ten entries and for a million. In return, one
-// Raft group carries the whole load. With WithPartitions (1 to 1,024), given when the map is created, keys
-// are spread over many groups by their hash. Calls about one key then scale as in a map, but whatever
-// concerns the order asks all partitions, each at its own moment.
+// A sorted map has one partition by default, so that each call sees and changes one consistent state: First,
+// PopFirst and Append are atomic, and cost the same for ten entries and for a million. In return, one Raft
+// group carries the whole load. With WithPartitions (1 to 1,024), given when the map is created, keys are
+// spread over many groups by their hash. Calls about one key then scale as in a map, but a call that concerns
+// the order asks each partition separately, and is not atomic.
 type SortedMap[K comparable, V any] struct{ handle }
 
 // SortedMapOf returns a [SortedMap], without I/O.
@@ -4309,8 +4310,8 @@ var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", r
 // Range iterates over keys and values from WithStart to before WithEnd, in order. nothing is no bound.
 // WithLimit is the most entries to return. WithReverse begins with the last one.
 //
-// Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment; Pages shows them with
-// their positions. An entry that exists throughout comes exactly once. Fails with [ErrDeleted] if the map is
+// Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; Pages shows them with their
+// positions. An entry that exists throughout comes exactly once. Fails with [ErrDeleted] if the map is
 // deleted meanwhile.
 //
 // Options: [WithStart], [WithEnd], [WithLimit], [WithReverse], [WithRead].
@@ -4399,9 +4400,9 @@ func (h SortedMapSteps[K, V]) RemoveRange(options ...Option) *Step[int64] {
 // RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix. Returns how many
 // it removed. Fails with [ErrInvalidArgument] without an argument: see Clear.
 //
-// Each entry is removed at its own moment, so others may see a part of the range. An entry that is added
-// meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key space,
-// client.kv, removes a range at one moment.
+// The entries are removed one by one, so others may see a part of the range. An entry that is added meanwhile
+// may stay. If the call fails or is cancelled, some entries may have been removed. The key space, client.kv,
+// removes a range atomically.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h SortedMap[K, V]) RemoveRange(ctx context.Context, options ...Option) (int64, error) {
@@ -4418,7 +4419,7 @@ func (h SortedMapSteps[K, V]) Get(key K, options ...Option) OptionalStep[V] {
 }
 
 // Get returns the value of key, or nothing if there is no entry. Fails with [ErrUnreadable] if the stored
-// bytes are no value.
+// bytes are not a valid value.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) Get(ctx context.Context, key K, options ...Option) (V, bool, error) {
@@ -4575,8 +4576,8 @@ func (h SortedMapSteps[K, V]) Pop(key K) OptionalStep[V] {
 	return OptionalStep[V]{s}
 }
 
-// Pop removes the entry and returns its value, or nothing if there is none, at one moment: of several
-// callers, one gets the value. If the stored bytes are no value, the entry is removed all the same, and
+// Pop removes the entry and returns its value, or nothing if there is none. It is atomic: of several callers,
+// one gets the value. If the stored bytes are not a valid value, the entry is still removed, and
 // [ErrUnreadable] is raised. A call that is cancelled, or fails without an outcome, may have removed the
 // entry.
 func (h SortedMap[K, V]) Pop(ctx context.Context, key K) (V, bool, error) {
@@ -4629,7 +4630,7 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
 // as 0; without WithCreate it fails with [ErrNotFound]. The expiry stays. Fails with [ErrInvalidArgument] if
-// the value is no int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true).
 func (h SortedMap[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
@@ -4651,7 +4652,7 @@ func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[
 //
 // A missing entry counts as 0. With WithTTL, a new member lets the entry expire that many seconds from now;
 // otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put again.
-// Fails with [ErrInvalidArgument] if the value is no int.
+// Fails with [ErrInvalidArgument] if the value is not an int.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h SortedMap[K, V]) AddOnce(ctx context.Context, key K, member K, options ...Option) (Added, error) {
@@ -4701,7 +4702,7 @@ func (h SortedMapSteps[K, V]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of entries. Each partition is counted at its own moment.
+// Size returns the number of entries. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -4716,7 +4717,7 @@ func (h SortedMapSteps[K, V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all entries. Each partition is cleared at its own moment.
+// Clear removes all entries. The partitions are cleared separately, not atomically.
 func (h SortedMap[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -4731,7 +4732,7 @@ func (h SortedMapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V
 }
 
 // GetMany returns the values of those keys that have entries. Each page of up to 1,000 keys and 256 KiB of
-// one partition is read at one moment.
+// one partition is read atomically.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -4806,7 +4807,7 @@ func (h SortedMapSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h SortedMap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -4905,10 +4906,10 @@ func (h SortedMapKeyLock) TryAcquire(ctx context.Context) (*KeyGrant, bool, erro
 }
 
 // SortedSet is a set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by
-// code point). It has all that Set has, and finds neighbours, ranges and both ends.
+// code point). It has all methods of Set, and finds neighbours, ranges and both ends.
 //
-// Like a sorted map, it has one partition by default, so that each call sees and changes all elements at one
-// moment. With WithPartitions (1 to 1,024), given when the set is created, elements are spread over many
+// Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
+// state. With WithPartitions (1 to 1,024), given when the set is created, elements are spread over many
 // groups; see SortedMap.
 type SortedSet[K comparable] struct{ handle }
 
@@ -5073,7 +5074,7 @@ var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", r
 // Range iterates over the elements from WithStart to before WithEnd, in order. nothing is no bound. WithLimit
 // is the most elements to return. WithReverse begins with the last one.
 //
-// Elements are read in pages of up to 1,000, each at one moment; Pages shows them with their positions. An
+// Elements are read in pages of up to 1,000, each atomically; Pages shows them with their positions. An
 // element that exists throughout comes exactly once. Fails with [ErrDeleted] if the set is deleted meanwhile.
 //
 // Options: [WithStart], [WithEnd], [WithLimit], [WithReverse], [WithRead].
@@ -5142,8 +5143,8 @@ func (h SortedSetSteps[K]) RemoveRange(options ...Option) *Step[int64] {
 // RemoveRange removes the elements from WithStart to before WithEnd, or those with a prefix. Returns how many
 // it removed. Fails with [ErrInvalidArgument] without an argument: see Clear.
 //
-// Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that is
-// added meanwhile may stay. If the call fails or is cancelled, some elements may have been removed.
+// Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that is added
+// meanwhile may stay. If the call fails or is cancelled, some elements may have been removed.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h SortedSet[K]) RemoveRange(ctx context.Context, options ...Option) (int64, error) {
@@ -5252,7 +5253,7 @@ func (h SortedSetSteps[K]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of elements. Each partition is counted at its own moment.
+// Size returns the number of elements. The partitions are counted separately, not atomically.
 //
 // Options: [WithRead].
 func (h SortedSet[K]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -5267,7 +5268,7 @@ func (h SortedSetSteps[K]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all elements. Each partition is cleared at its own moment.
+// Clear removes all elements. The partitions are cleared separately, not atomically.
 func (h SortedSet[K]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -5323,7 +5324,7 @@ func (h SortedSetSteps[K]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h SortedSet[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -5343,7 +5344,7 @@ func (h SortedSet[K]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Latch is a count that clients count down, while others wait until it is 0: "go on when all five have
+// Latch is a count that clients count down, while others wait until it is 0: "continue when all five have
 // started".
 //
 // Count is the first count if this call creates the latch; without it that is 1. Another handle must give the
@@ -5422,7 +5423,7 @@ func (h LatchSteps) Reset(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// Reset sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0.
+// Reset sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
 //
 // Options: [WithCount].
 func (h Latch) Reset(ctx context.Context, options ...Option) error {
@@ -5454,7 +5455,7 @@ func (h LatchSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Latch) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -5474,11 +5475,11 @@ func (h Latch) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Barrier is a place where a number of parties wait for each other. Any call is a party, also several of one
-// client.
+// Barrier is a barrier at which a fixed number of parties wait for each other. Each call is a party, even if
+// several come from one client.
 //
 // Wait returns once Parties calls wait, and the next ones wait for each other again. Enter and Leave are for
-// work in rounds: all begin together, and all have finished before any goes on.
+// work in rounds: all begin together, and all have finished before any continues.
 //
 // Parties is their number if this call creates the barrier; without it that is 2. Another handle must give
 // the same number or none.
@@ -5530,8 +5531,8 @@ func (h BarrierSteps) Enter() *Step[*Round] {
 	return s
 }
 
-// Enter: while a round runs, calls wait for the next one. Fails with what Wait does, but [ErrBrokenBarrier].
-// A cancelled call leaves no party behind, which may take up to a second.
+// Enter: while a round runs, calls wait for the next one. Fails with what Wait does, except
+// [ErrBrokenBarrier]. A cancelled call leaves no party behind, which may take up to a second.
 func (h Barrier) Enter(ctx context.Context) (*Round, error) {
 	return h.Step().Enter().run(ctx)
 }
@@ -5632,7 +5633,7 @@ func (h BarrierSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Barrier) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -5689,13 +5690,13 @@ func (h *Round) Release() (bool, error) {
 
 // ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
 //
-// If the call is cancelled, the release goes on in the background.
+// If the call is cancelled, the release continues in the background.
 func (h *Round) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
 
 // IDGenerator: numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
-// generator is deleted, the next one of its name goes on behind them.
+// generator is deleted, the next one of its name continues after them.
 //
 // The handle fetches WithBlock ids at once, by default 1,000, and Next returns most of them without waiting
 // for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of several
@@ -5787,7 +5788,7 @@ func (h IDGeneratorSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h IDGenerator) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -5809,16 +5810,16 @@ func (h IDGenerator) Position(ctx context.Context) (Position, bool, error) {
 
 // Log: entries in the order of their appends, which all clients can read, and read again.
 //
-// An entry has an index, from 0, which never changes. Read reads what is there, and Tail goes on with each
-// new entry. Consume does so for a named consumer, whose position the cluster remembers: after a restart of
-// the program, or of the whole cluster, it goes on where it stopped.
+// An entry has an index, from 0, which never changes. Read reads what is there, and Tail also follows new
+// entries. Consume does so for a named consumer, whose position the cluster remembers: after a restart of the
+// program, or of the whole cluster, it resumes where it stopped.
 //
 // A log grows until it is trimmed: Retain limits the number, the size or the age of the entries, and Trim
 // removes the first ones. Neither waits for slow consumers. A consumer that has missed entries fails with
-// [ErrEntriesMissed], which says how many, and can then go on.
+// [ErrEntriesMissed], which says how many, and can then continue.
 //
 // Values are like a map's. Every call waits for the cluster and fails with QuorateError if that fails. Read
-// sets how fresh an answer must be; the default is the handle's level.
+// sets the consistency level of a read; the default is the handle's.
 type Log[V any] struct{ handle }
 
 // LogOf returns a [Log], without I/O.
@@ -5862,7 +5863,7 @@ func (h LogSteps[V]) AppendMany(values []V) *Step[[]int64] {
 }
 
 // AppendMany appends the entries in their order and returns their indexes. A command appends up to 200
-// entries and 1 MiB, all of them side by side or none.
+// entries and 1 MiB, either all of them, consecutively, or none.
 func (h Log[V]) AppendMany(ctx context.Context, values []V) ([]int64, error) {
 	return h.Step().AppendMany(values).run(ctx)
 }
@@ -5896,8 +5897,8 @@ func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 
 var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, options: []parameter{{"WithFrom", 2, "int"}}}
 
-// Tail is like Read, and goes on with new entries as they are appended. Fails with [ErrEntriesMissed] if it
-// reads too slowly, [ErrDeleted] if the log is deleted while it waits, and [ErrCompacted] if the cluster is
+// Tail is like Read, and follows new entries as they are appended. Fails with [ErrEntriesMissed] if it reads
+// too slowly, [ErrDeleted] if the log is deleted while it waits, and [ErrCompacted] if the cluster is
 // restored from a backup.
 //
 // WithFrom nothing: only with entries that are appended after the loop has begun, which may be later than
@@ -5918,8 +5919,8 @@ var methodLog_Consume = method{path: "/quorate.v1.LogService/Consume", pulls: tr
 // an exact position. Use one consumer of a name at a time, for example under a lock: two of them both get
 // every entry.
 //
-// Fails with [ErrEntriesMissed] once if entries were removed unread. Iterate again to go on behind them. If
-// the cluster is restored from a backup, the consumer goes on at the position that was saved there.
+// Fails with [ErrEntriesMissed] once if entries were removed unread. Iterate again to continue after them. If
+// the cluster is restored from a backup, the consumer resumes at the position that was saved there.
 //
 // Options: [WithFrom].
 func (h Log[V]) Consume(ctx context.Context, consumer string, options ...Option) iter.Seq2[LogEntry[V], error] {
@@ -6008,7 +6009,7 @@ func (h LogSteps[V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all entries. Indexes and consumers go on.
+// Clear removes all entries. Indexes keep growing, and consumers keep their positions.
 func (h Log[V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -6021,9 +6022,9 @@ func (h LogSteps[V]) Retain(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// Retain sets what the log keeps at most from now on: a number of entries, the size of their values in bytes,
-// and their age; nothing: no limit. The first entries are removed when one of these is exceeded. Size and age
-// may be exceeded by 3 % for a while, and the last entry is never too large.
+// Retain sets the log's retention limits: a number of entries, the size of their values in bytes, and their
+// age; nothing: no limit. The first entries are removed when one of these is exceeded. Size and age may be
+// exceeded by 3 % for a while, and the last entry is never too large.
 //
 // Options: [WithEntries], [WithSize], [WithAge] ([Forever]: never).
 func (h Log[V]) Retain(ctx context.Context, options ...Option) error {
@@ -6096,7 +6097,7 @@ func (h LogSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Log[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -6125,8 +6126,7 @@ func (h Log[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // command takes effect exactly once, however often the client has to send it. [ErrCommandRefused] has the
-// reason that the machine gave. Read sets how fresh the answer to a query must be; the default is the
-// handle's level.
+// reason that the machine gave. Read sets the consistency level of a query; the default is the handle's.
 type Machine[K comparable, V any] struct{ handle }
 
 // MachineOf returns a [Machine], without I/O.
@@ -6214,7 +6214,7 @@ func (h MachineSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Machine[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -6248,8 +6248,8 @@ func (h Machine[K, V]) Position(ctx context.Context) (Position, bool, error) {
 // depth.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type Tree[V any] struct{ handle }
 
 // TreeOf returns a [Tree], without I/O.
@@ -6307,8 +6307,8 @@ func (h TreeSteps[V]) Put(path string, value V, options ...Option) *Step[int64] 
 // Put sets the value of a node, or creates the node with it, and returns the value's revision. WithRecursive
 // is as for Create. A node that exists keeps its session.
 //
-// The node changes at one moment. A new node takes a second request: the first one finds that there is
-// nothing to set. If other clients remove and create the node in between, the call begins anew.
+// The change is atomic. A new node takes a second request: the first one finds that there is nothing to set.
+// If other clients remove and create the node in between, the call starts over.
 //
 // Options: [WithRecursive].
 func (h Tree[V]) Put(ctx context.Context, path string, value V, options ...Option) (int64, error) {
@@ -6325,7 +6325,7 @@ func (h TreeSteps[V]) Get(path string, options ...Option) OptionalStep[V] {
 }
 
 // Get returns the value of a node, or nothing if there is none. Fails with [ErrUnreadable] if the stored
-// bytes are no value.
+// bytes are not a valid value.
 //
 // Options: [WithRead].
 func (h Tree[V]) Get(ctx context.Context, path string, options ...Option) (V, bool, error) {
@@ -6394,7 +6394,7 @@ func (h TreeSteps[V]) Remove(path string, options ...Option) *Step[bool] {
 // Remove removes a node, with WithRevision only if its value still has it. Returns whether it did.
 //
 // WithRecursive also removes all nodes below. Otherwise [ErrHasChildren] is raised if there are any. Up to
-// 150 nodes disappear at one moment; more of them in parts, from the end, so that no node is ever without its
+// 150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever without its
 // parent. If the call fails or is cancelled then, some may have been removed.
 //
 // Options: [WithRecursive], [WithRevision].
@@ -6405,7 +6405,7 @@ func (h Tree[V]) Remove(ctx context.Context, path string, options ...Option) (bo
 var methodTree_Children = method{path: "/quorate.v1.TreeService/Children", reads: true, lists: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Children iterates over the names of the nodes right below WithPath, in order. Each page of up to 1,000 is
-// read at one moment. There are none if the node does not exist.
+// read atomically. There are none if the node does not exist.
 //
 // Options: [WithPath] (Default: '/'), [WithRead].
 func (h Tree[V]) Children(ctx context.Context, options ...Option) iter.Seq2[string, error] {
@@ -6416,7 +6416,7 @@ func (h Tree[V]) Children(ctx context.Context, options ...Option) iter.Seq2[stri
 var methodTree_Nodes = method{path: "/quorate.v1.TreeService/Nodes", reads: true, lists: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Nodes iterates over the paths and values of a node and all nodes below it: each node before its children,
-// and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
+// and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically.
 //
 // Options: [WithPath] (Default: '/'), [WithRead].
 func (h Tree[V]) Nodes(ctx context.Context, options ...Option) iter.Seq2[Pair[string, V], error] {
@@ -6491,7 +6491,7 @@ func (h TreeSteps[V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Tree[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -6518,7 +6518,7 @@ func (h Tree[V]) Position(ctx context.Context) (Position, bool, error) {
 // Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
 // grows. Some numbers are left out. The changes of a transaction have the same revision.
 //
-// Every earlier revision can be read until the history is compacted: with Compact, or by itself with
+// Every earlier revision can be read until the history is compacted: with Compact, or automatically with
 // KeepHistory. Without either, the history grows with every change. Reading an earlier revision than the
 // oldest one fails with [ErrCompacted], which names that one. So does a revision from before the key space
 // was created, such as one of a deleted key space of the same name.
@@ -6526,8 +6526,8 @@ func (h Tree[V]) Position(ctx context.Context) (Position, bool, error) {
 // Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
-// write takes effect exactly once, however often the client has to send it. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// write takes effect exactly once, however often the client has to send it. Read sets the consistency level
+// of a read; the default is the handle's.
 type KV[K comparable, V any] struct{ handle }
 
 // KVOf returns a [KV], without I/O.
@@ -6557,7 +6557,7 @@ func (h KVSteps[K, V]) Get(key K, options ...Option) OptionalStep[V] {
 }
 
 // Get returns the value of key, or nothing if there is no entry. With WithRevision, as it was at that
-// revision. Fails with [ErrUnreadable] if the stored bytes are no value.
+// revision. Fails with [ErrUnreadable] if the stored bytes are not a valid value.
 //
 // Options: [WithRevision], [WithRead].
 func (h KV[K, V]) Get(ctx context.Context, key K, options ...Option) (V, bool, error) {
@@ -6678,7 +6678,7 @@ func (h KVSteps[K, V]) Transact(checks []Check[K, V], then []KVStep[K, V], other
 	return s
 }
 
-// Transact runs the steps of then if all checks hold, and those of otherwise if not, at one moment. Without
+// Transact runs the steps of then if all checks hold, and those of otherwise if not, atomically. Without
 // checks it runs then.
 //
 // Steps are Put, Remove and Get, and each sees what the earlier ones did. A transaction has up to 128 checks
@@ -6768,7 +6768,7 @@ func (h KVSteps[K, V]) RemoveRange(options ...Option) *Step[bool] {
 	return s
 }
 
-// RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix, at one moment
+// RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix, atomically,
 // however many there are. Returns whether there were any. Fails with [ErrInvalidArgument] without an
 // argument: see Clear.
 //
@@ -6787,7 +6787,7 @@ func (h KVSteps[K, V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all entries at one moment. Earlier revisions can still be read.
+// Clear removes all entries atomically. Earlier revisions can still be read.
 func (h KV[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -6827,9 +6827,9 @@ func (h KVSteps[K, V]) Compact(revision int64) *Step[struct{}] {
 	return s
 }
 
-// Compact frees what only earlier revisions than revision show. They can no longer be read, and no watch can
+// Compact discards the history before revision. Earlier revisions can no longer be read, and no watch can
 // begin there. Does nothing if that is so already. Fails with [ErrCommandRefused] for a later revision than
-// the present one.
+// the current one.
 func (h KV[K, V]) Compact(ctx context.Context, revision int64) error {
 	return h.Step().Compact(revision).do(ctx)
 }
@@ -6906,7 +6906,7 @@ func (h KVSteps[K, V]) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h KV[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
@@ -6927,14 +6927,14 @@ func (h KV[K, V]) Position(ctx context.Context) (Position, bool, error) {
 }
 
 // KVLease is a lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
-// them at one moment, more in parts.
+// them atomically, more in parts.
 //
 // A lease without a time to live lasts as long as this client's session, so the entries show that the program
 // is alive.
 //
 // A lease with a time to live ends that long after the last Renew, whatever happens to this client. After an
-// outage of the cluster, such as a change of leaders, that time starts again, up to five minutes. State and
-// lost then say what the last call found, and remaining is 0: ask Info.
+// outage of the cluster, such as a leader change, that time starts again, up to five minutes. State and lost
+// then say what the last call found, and remaining is 0: ask Info.
 type KVLease[K comparable] struct{ handle }
 
 // Lease returns a [KVLease], without I/O.
@@ -7008,16 +7008,16 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 // the same revisions.
 //
 // Nodes that serve etcd's API use the key space of a namespace that is called etcd, as by default here. Its
-// revisions are etcd's: the first change has revision 2, and each call that changes something adds 1. Texts
-// that are given as keys and values stand for their UTF-8.
+// revisions are etcd's: the first change has revision 2, and each call that changes something adds 1. Keys
+// and values that are given as text are encoded as UTF-8.
 //
 // Every earlier revision can be read until Compact. Reading an older one fails with [ErrCompacted]. After a
-// restore from a backup, and if the key space is deleted and created again, the revisions go on 1,000,000,000
-// higher.
+// restore from a backup, and if the key space is deleted and created again, the revisions continue
+// 1,000,000,000 higher.
 //
-// Programs that need no etcd have more from KV. Every call waits for the cluster and fails with QuorateError
-// if that fails. While the session lives, a write takes effect exactly once. Read sets how fresh an answer
-// must be; the default is the handle's level.
+// Programs that need no compatibility with etcd are better served by KV. Every call waits for the cluster and
+// fails with QuorateError if that fails. While the session lives, a write takes effect exactly once. Read
+// sets the consistency level of a read; the default is the handle's.
 type Etcd struct{ handle }
 
 // Etcd: returns a [Etcd], without I/O.
@@ -7153,7 +7153,7 @@ func (h EtcdSteps) Transact(checks []EtcdCheck, then []EtcdStep, otherwise []Etc
 	return s
 }
 
-// Transact runs the steps of then if all checks hold, and those of otherwise if not, at one moment.
+// Transact runs the steps of then if all checks hold, and those of otherwise if not, atomically.
 //
 // Steps are EtcdPut, EtcdDelete, EtcdRange and EtcdTransaction. The rules are etcd's: up to 128 checks and
 // 128 steps each way, and no key twice among puts and deletes. Each result shows the state at its own step,
@@ -7201,7 +7201,7 @@ func (h EtcdSteps) RemoveRange(options ...Option) *Step[int64] {
 	return s
 }
 
-// RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix, at one moment.
+// RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix, atomically.
 // Returns how many there were. Without an argument it removes all entries.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
@@ -7236,7 +7236,7 @@ func (h EtcdSteps) Renew(lease int64) *Step[bool] {
 }
 
 // Renew starts the lease's time to live again. Returns false if it has ended. An outage of the cluster, such
-// as a change of leaders, also starts it again, up to five minutes.
+// as a leader change, also starts it again, up to five minutes.
 func (h Etcd) Renew(ctx context.Context, lease int64) (bool, error) {
 	return h.Step().Renew(lease).run(ctx)
 }
@@ -7312,8 +7312,8 @@ func (h EtcdSteps) Compact(revision int64) *Step[struct{}] {
 	return s
 }
 
-// Compact frees what only earlier revisions than revision show. They can no longer be read, and no watch can
-// begin there. Fails with [ErrCommandRefused] for a later revision than the present one, and [ErrCompacted]
+// Compact discards the history before revision. Earlier revisions can no longer be read, and no watch can
+// begin there. Fails with [ErrCommandRefused] for a later revision than the current one, and [ErrCompacted]
 // if an earlier call named this revision or a later one.
 func (h Etcd) Compact(ctx context.Context, revision int64) error {
 	return h.Step().Compact(revision).do(ctx)
@@ -7376,7 +7376,7 @@ func (h EtcdSteps) Delete() *Step[bool] {
 //
 // Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
 // group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion goes on in the background. Fails with
+// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
 // [ErrTypeMismatch] if the name has another type.
 func (h Etcd) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)

@@ -183,7 +183,7 @@ const transactRequestSteps = 2
 
 // Entry is the value of a key, with its revisions and expiry.
 type Entry[V any] struct {
-	// A [ErrUnreadable] if the stored bytes are no value.
+	// A [ErrUnreadable] if the stored bytes are not a valid value.
 	Value V
 
 	// The revision of the change that set the value. It only grows.
@@ -216,7 +216,7 @@ func getEntry[V any](m field, it *Entry[V]) {
 	}
 }
 
-// Added: what AddOnce found.
+// Added is the result of AddOnce.
 type Added struct {
 	// Whether this call counted the member.
 	IsNew bool
@@ -621,7 +621,7 @@ type Candidate[V any] struct {
 	// The number of the candidate's session in the election's group.
 	Session int64
 
-	// The data that the candidate campaigned with; a [ErrUnreadable] if the bytes are no value.
+	// The data that the candidate campaigned with; a [ErrUnreadable] if the bytes are not a valid value.
 	Data V
 }
 
@@ -759,7 +759,7 @@ type Task[V any] struct {
 	// 1 when the task is tried for the first time.
 	Attempt int64
 
-	// What the task was submitted with.
+	// The value that was submitted.
 	Priority int64
 
 	rawValue []byte
@@ -828,7 +828,7 @@ func getWorkLimits(m field, it *WorkLimits) {
 type TaskInfo[V any] struct {
 	ID int64
 
-	// A [ErrUnreadable] if the bytes are no value.
+	// A [ErrUnreadable] if the bytes are not a valid value.
 	Value V
 
 	Priority int64
@@ -883,7 +883,7 @@ type WorkStats struct {
 	// All tasks since the queue was created.
 	Submitted int64
 
-	// Those of them that a worker completed.
+	// The number of those that a worker completed.
 	Completed int64
 }
 
@@ -1273,7 +1273,7 @@ type Message[V any] struct {
 	// Identifies the message. It is the same when another member gets the message later.
 	Number int64
 
-	// What was sent.
+	// The value that was sent.
 	Value V
 }
 
@@ -1293,7 +1293,7 @@ type Member[K comparable, V any] struct {
 	// Chosen by the client that joined.
 	ID K
 
-	// What the client said about itself, such as its address.
+	// The data that the client gave about itself, such as its address.
 	Metadata V
 
 	// The number of the client's session in the Raft group. quorate session ls shows it.
@@ -1571,7 +1571,7 @@ type LogEntry[V any] struct {
 	// Its place in the log, from 0. It never changes.
 	Index int64
 
-	// A [ErrUnreadable] if the bytes are no value.
+	// A [ErrUnreadable] if the bytes are not a valid value.
 	Value V
 
 	// The revision of its append.
@@ -1606,7 +1606,7 @@ type LogInfo struct {
 
 	MaxBytes *int64
 
-	// What the log keeps at most, see Retain; nothing: no limit.
+	// The retention limits, see Retain; nothing: no limit.
 	MaxAge *time.Duration
 }
 
@@ -1816,7 +1816,7 @@ func getTreeEvent[V any](m field, it *TreeEvent[V]) {
 
 // KVEntry is the value of a key, with its revisions and its lease.
 type KVEntry[V any] struct {
-	// A [ErrUnreadable] if the stored bytes are no value.
+	// A [ErrUnreadable] if the stored bytes are not a valid value.
 	Value V
 
 	// The revision of the change that set the value: etcd's ModRevision.
@@ -1970,7 +1970,7 @@ func putGet[K comparable](w *writer, n int, it Get[K]) {
 	w.enclose(n, start)
 }
 
-// TransactionResult: what a transaction did.
+// TransactionResult is the result of a transaction.
 type TransactionResult[K comparable, V any] struct {
 	// Whether all checks held, so that the first steps ran and not the others.
 	Held bool
@@ -2017,7 +2017,7 @@ func getKvStepResult[K comparable, V any](m field, it *KVStepResult[K, V]) {
 	}
 }
 
-// KVPage: what a Get of a range read.
+// KVPage is the result of a Get of a range.
 type KVPage[K comparable, V any] struct {
 	// Keys with their entries, in order.
 	Items []Pair[K, KVEntry[V]]
@@ -2091,7 +2091,7 @@ func getLeaseInfo(m field, it *LeaseInfo) {
 	}
 }
 
-// KVHistory: which earlier revisions of a key space can be read.
+// KVHistory is the range of revisions of a key space that can be read.
 type KVHistory struct {
 	// The oldest revision that can be read; 0: any.
 	Oldest int64
@@ -2389,7 +2389,7 @@ func putEtcdTransaction(w *writer, n int, it EtcdTransaction) {
 	w.enclose(n, start)
 }
 
-// EtcdResult: what a transaction did.
+// EtcdResult is the result of a transaction.
 type EtcdResult struct {
 	// The revision after it.
 	Revision int64
@@ -2441,7 +2441,7 @@ func getEtcdStepResult(m field, it *EtcdStepResult) {
 	}
 }
 
-// EtcdDeleted: what a delete has removed.
+// EtcdDeleted is the result of a delete.
 type EtcdDeleted struct {
 	// How many entries it has removed.
 	Deleted int64
@@ -2490,7 +2490,7 @@ func getEtcdPage(m field, it *EtcdPage) {
 	}
 }
 
-// EtcdOutcome: what a transaction did.
+// EtcdOutcome is the result of a transaction.
 type EtcdOutcome struct {
 	// Whether all checks held.
 	Held bool
@@ -2530,7 +2530,7 @@ func getEtcdLease(m field, it *EtcdLease) {
 	}
 }
 
-// EtcdHistory: which revisions of a key space can be read.
+// EtcdHistory is the range of revisions of a key space that can be read.
 type EtcdHistory struct {
 	// 0: all.
 	Oldest int64

@@ -308,12 +308,12 @@ const ErrDeleted Kind = "Deleted"
 const ErrDeposed Kind = "Deposed"
 
 // ErrDiskFull: the disk of the node that leads the group has no space for new data. The call took no effect.
-// Reads still succeed, and so do calls that remove something or that programs need to go on, such as those
-// that take a task, save a consumer's position or acquire a lock. It is a kind of [ErrOverloaded].
+// Reads still succeed, and so do calls that remove something or that programs need to make progress, such as
+// those that take a task, save a consumer's position or acquire a lock. It is a kind of [ErrOverloaded].
 const ErrDiskFull Kind = "DiskFull"
 
 // ErrEntriesMissed: entries were removed before they were read, by a trim or by the log's limits. Read again
-// to go on with the first entry that is left.
+// to continue with the first entry that is left.
 const ErrEntriesMissed Kind = "EntriesMissed"
 
 // ErrFailed: the call failed for a reason that has no kind of its own. The text gives it.
@@ -392,8 +392,8 @@ const ErrUnavailable Kind = "Unavailable"
 // error has the stored bytes.
 const ErrUnreadable Kind = "Unreadable"
 
-// ErrUpgradeNeeded: the cluster cannot do this yet: its level is too low, or a node lacks the state machine.
-// The text says what to do. The call took no effect.
+// ErrUpgradeNeeded: the cluster cannot do this yet: its feature level is too low, or a node lacks the state
+// machine. The text says what to do. The call took no effect.
 const ErrUpgradeNeeded Kind = "UpgradeNeeded"
 
 // ErrWatchOverflow: the watch's buffer overflowed because events were read too slowly. Resume from its

@@ -10,13 +10,13 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.levels import LEVEL, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
 from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.router.wire.answers import BalancePlan, Cluster, ClusterMember, MemberChange, SlotMove, Timeouts
+from quorate.router.wire.answers import BalancePlan, Cluster, ClusterMember, MemberChange, SlotMove
 from quorate.router.wire.status import Database, DatabaseKey
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS, Outcome, Refusal, check_types
 from quorate.shards.engine.admin.user_admin import AccessAdministration
@@ -66,11 +66,11 @@ class ClusterAdministration:
         self, node: NodeId, cluster: KnownCluster, connected_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
         is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
-        database: Callable[[], dict[str, Any] | None],
+        database: Callable[[], Database | None],
     ) -> None:
         """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
         describes the database that keeps the cluster's data, if one does."""
-        self._database: Final = cast("Callable[[], Database | None]", database)
+        self._database: Final = database
         self._node: Final = node
         self._cluster: Final = cluster
         self._connected: Final = connected_peers
@@ -156,7 +156,7 @@ class ClusterAdministration:
             "balancing": self._is_balancing(self._now_ms), "slots_left": slots_left(cluster),
             "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
             "emptied_groups": [int(group) for group in emptied_groups(cluster)],
-            "spare_after_s": spare_after_s(cluster), **cast(Timeouts, describe_timing(timing_of(cluster))),
+            "spare_after_s": spare_after_s(cluster), **describe_timing(timing_of(cluster)),
             "leader_zone": cluster.settings.get(Setting.LEADER_ZONE),
         }
         return Outcome(found)

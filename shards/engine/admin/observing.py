@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_name, name_query
@@ -24,7 +24,6 @@ from quorate.router.wire.answers import (
     ClaimedPartition,
     GroupReport,
     JournalPage,
-    NodeCondition,
     NodeObservation,
     SessionClient,
 )
@@ -79,7 +78,7 @@ class Observation:
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes, clients: Clients,
-        process: Process, status: Callable[[], dict[str, Any]], journal: Callable[[int, int], dict[str, Any]],
+        process: Process, status: Callable[[], NodeStatus], journal: Callable[[int, int], JournalPage],
         busiest: Callable[[int], tuple[dict[Sampled, int], float]], *, connected_peers: Iterable[NodeId],
         note_cut: Callable[[int, NodeId], object],
     ) -> None:
@@ -124,10 +123,10 @@ class Observation:
             [int(group), count] for group, driver in self._groups.items()
             if driver.leads and (count := driver.applying.waiters.deferred)
         ]
-        journal = cast(JournalPage, self._journal(now_ms, arguments[1] if arguments[0] == boot else 0))
+        journal = self._journal(now_ms, arguments[1] if arguments[0] == boot else 0)
         return {
-            "status": cast(NodeStatus, self._status()), "waiting": waiting,
-            "journal": {"boot": boot, **journal}, **cast(NodeCondition, self._process.condition()),
+            "status": self._status(), "waiting": waiting,
+            "journal": {"boot": boot, **journal}, **self._process.condition(),
         }
 
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:

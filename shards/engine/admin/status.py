@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.levels import LEVEL_OF_CHANGES
@@ -51,32 +51,30 @@ class Status:
         connected_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels],
         callers: Mapping[int, Caller],
-        figures: Callable[[], dict[str, Any]],
-        snapshots: Callable[[GroupId], list[dict[str, Any]]],
-        differing: Callable[[], list[dict[str, Any]]],
+        counters: Callable[[], Counters],
+        snapshots: Callable[[GroupId], list[Transfer]],
+        differing: Callable[[], list[DifferingGroup]],
         is_ready: Callable[[], bool],
     ) -> None:
-        """``figures`` returns the engine's ``Counters``.
-        ``snapshots`` describes a group's transfers, and ``differing`` the groups whose replicas differ."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._connected: Final = connected_peers
         self._levels: Final = levels
         self._callers: Final = callers
-        self._counters: Final = cast("Callable[[], Counters]", figures)
-        self._snapshots: Final = cast("Callable[[GroupId], list[Transfer]]", snapshots)
-        self._differing: Final = cast("Callable[[], list[DifferingGroup]]", differing)
+        self._counters: Final = counters
+        self._snapshots: Final = snapshots
+        self._differing: Final = differing
         self._is_ready: Final = is_ready
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> NodeStatus:
         """Returns the status as plain values by name, documented in ``docs/cli.md``."""
         cluster, shard_map, groups = self._cluster.state, self._cluster.shard_map, self._groups
         slots: Counter[int] = Counter() if shard_map is None else Counter(shard_map.owners)
         shown = sorted(groups)[:GROUPS_SHOWN_MAX]
         misplaced, changing = self._placements()
         without_user, unknown_names = self._without_user()
-        status: NodeStatus = {
+        return {
             "node": self._node,
             "ready": self._is_ready(),
             "cluster": None if shard_map is None else shard_map.cluster_id.hex(),
@@ -96,7 +94,6 @@ class Status:
             "without_user": without_user,
             "unknown_names": unknown_names,
         }
-        return cast("dict[str, Any]", status)
 
     def _placements(self) -> tuple[dict[str, list[int]], list[int]]:
         """The groups led here whose voters break a rule, and those whose members are changing. Only a leader

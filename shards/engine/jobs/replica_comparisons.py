@@ -14,12 +14,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_WINDOWS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.router.wire.status import DifferingGroup
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.hashing import PACED, Nonce, StateHash
@@ -114,7 +115,7 @@ class ReplicaComparisons:
         self.ended = 0
         """Comparisons of whole groups since the start."""
 
-    def differing(self) -> list[dict[str, Any]]:
+    def differing(self) -> list[DifferingGroup]:
         """The groups whose replicas differ, as far as this node has compared them: ``group``, the ``nodes``
         that differ from most others, or all if there is no majority, and the same in words."""
         return [

@@ -19,6 +19,7 @@ from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.records import Marker, encode_marker
+from quorate.router.wire.status import Hash
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.replica.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
@@ -30,7 +31,7 @@ _GROUP_BITS: Final = 32
 WAITING_MAX: Final = 16
 """Requests for hashes that one connection may have waiting."""
 
-Answer = Callable[[int, int, list[dict[str, Any]], list[list[int]]], object]
+Answer = Callable[[int, int, list[Hash], list[list[int]]], object]
 """Takes the connection and the number of a client's request, the hashes, and which ones are missing."""
 
 
@@ -51,7 +52,7 @@ class HashRequest:
         """``heard_ms``: when a hash last came, or this node last hashed."""
         self.missing = missing
         """(group, node) of each replica whose hash has not come."""
-        self.hashes: dict[GroupId, list[dict[str, Any]]] = {}
+        self.hashes: dict[GroupId, list[Hash]] = {}
         """The hashes of each group's replicas, all for the same marker."""
         self.repeat: set[GroupId] = set()
         """Groups that may not have logged the marker."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import xxhash
 
@@ -23,6 +23,7 @@ from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import members_of
 from quorate.raftgroup.types import HardState, Index, Membership, Message, ReplicaId, Term
+from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
@@ -180,7 +181,7 @@ class SnapshotReceiver:
             return 0
         return self._pace.wait_ms(now_ms) if self._has_parts else self._settings.snapshot_silence_ms
 
-    def describe(self, group: GroupId) -> list[dict[str, Any]]:
+    def describe(self, group: GroupId) -> list[Transfer]:
         """The snapshot that a group is receiving, for the status."""
         snapshot = self._receiving.get(group)
         if snapshot is None:

@@ -14,12 +14,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 import xxhash
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
+from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
@@ -151,9 +152,9 @@ class SnapshotSender:
         """Whether the node is being sent a snapshot, or soon will be."""
         return node in self._wanted.values() or any(one.node == node for one in self._sending.values())
 
-    def describe(self, group: GroupId) -> list[dict[str, Any]]:
+    def describe(self, group: GroupId) -> list[Transfer]:
         """A group's outgoing and refused snapshots, for the status."""
-        found: list[dict[str, Any]] = [
+        found: list[Transfer] = [
             {"to": one.node, "index": one.index, "bytes": one.sent_bytes}
             for (of_group, _), one in self._sending.items() if of_group == group
         ]

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import Any, Final
+from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message
+from quorate.router.wire.status import Transfer
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.snapshots.backups import Backups
 from quorate.shards.engine.snapshots.receiving import Reopen, SnapshotReceiver
@@ -58,7 +59,7 @@ class Snapshots:
         """Whether the node is being sent a snapshot, or soon will be."""
         return self._sender.sends_to(node)
 
-    def describe(self, group: GroupId) -> list[dict[str, Any]]:
+    def describe(self, group: GroupId) -> list[Transfer]:
         """A group's transfers and refused snapshots, for the status."""
         return [*self._sender.describe(group), *self._receiver.describe(group)]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import Any, Final, cast
+from typing import Final
 
 from quorate.router.wire.answers import NodeCondition
 from quorate.shards.frontends.monitoring.build import release
@@ -15,7 +15,7 @@ INODES_MIN: Final = 1000
 """Fewer free ones are only a warning, since some network file systems always report none."""
 
 
-def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
+def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     """Diagnoses the node. ``dashboard`` is the URL of its dashboard."""
     disk = os.statvfs(node.data)
     warnings = list(node.certificates.warnings)
@@ -32,11 +32,10 @@ def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
         namespace: sorted(limits[namespace].keys() & kinds.keys())
         for namespace, kinds in reached(settings).items() if limits.get(namespace, {}).keys() & kinds.keys()
     }
-    found: NodeCondition = {
+    return {
         "problems": [[check.name, check.problem] for check in node_checks(node) if check.problem],
         "warnings": warnings, "unreachable": node.peers.problems(),
         "full": full, "saves_backups": node.cluster.saves_backups,
         "disk": node.disk(), "dashboard": dashboard, "release": release(),
         "connections": node.clients.connections, "connections_max": node.clients.clients_max,
     }
-    return cast("dict[str, Any]", found)

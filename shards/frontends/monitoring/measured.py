@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from quorate.router.wire.answers import DiskSpace
+from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.refused_clients import RefusedClients
 from quorate.shards.replica.telemetry.counts import Durations
@@ -124,7 +125,7 @@ class OnDatabase(Protocol):
     def client_is_ahead(self, text: str) -> None:
         """A client has seen more than the database had."""
 
-    def describe(self) -> Any:
+    def describe(self) -> Database:
         """The database and all processes as plain values, for the status."""
 
 

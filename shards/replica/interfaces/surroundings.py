@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
+from quorate.router.wire.answers import NodeCondition
+from quorate.router.wire.status import Database, ResourceUse
+
 NEVER_MS: Final = 1 << 62
 """The due time of a part that has nothing to do."""
 
@@ -32,7 +35,7 @@ class Clock(Protocol):
 class Usage(Protocol):
     """The resource usage of the node's process."""
 
-    def describe(self, groups: int) -> dict[str, Any]:
+    def describe(self, groups: int) -> ResourceUse:
         """Returns plain values by name. ``groups`` is the number of replicas on this node."""
 
 
@@ -61,17 +64,17 @@ class Disk:
 class Process(Protocol):
     """The process that the engine runs in, as operators and other nodes see it. All values are plain."""
 
-    def usage(self, groups: int) -> dict[str, Any] | None:
+    def usage(self, groups: int) -> ResourceUse | None:
         """The resource usage of the process; None if it is not known. ``groups`` is the number of
         replicas on this node."""
 
     def report(self) -> dict[str, Any]:
         """Its description in a support bundle."""
 
-    def condition(self) -> dict[str, Any]:
+    def condition(self) -> NodeCondition:
         """Its present condition, for dashboards."""
 
-    def database(self) -> dict[str, Any] | None:
+    def database(self) -> Database | None:
         """The database that keeps the cluster's data, and the processes on it; None if disks keep it."""
 
     def client(self, connection: int) -> str:
@@ -87,7 +90,7 @@ class NoProcess:
 
     __slots__ = ()
 
-    def usage(self, groups: int) -> dict[str, Any] | None:
+    def usage(self, groups: int) -> ResourceUse | None:
         """Nothing."""
         return None
 
@@ -95,11 +98,11 @@ class NoProcess:
         """Nothing."""
         return {}
 
-    def condition(self) -> dict[str, Any]:
+    def condition(self) -> NodeCondition:
         """Nothing."""
         return {}
 
-    def database(self) -> dict[str, Any] | None:
+    def database(self) -> Database | None:
         """Nothing."""
         return None
 

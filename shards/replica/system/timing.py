@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.wire.limits import ELECTION_MS, ELECTION_MS_MAX
 from quorate.router.session.settings import shortest_timeout_ms
+from quorate.router.wire.answers import Timeouts
 from quorate.shards.replica.system.state import ClusterState, Setting
 
 STEP_MS: Final = 50
@@ -56,7 +57,7 @@ def timing_of(state: ClusterState | None) -> Timing:
     return USUAL if found is None else Timing(found[0], found[1])
 
 
-def describe_timing(timing: Timing) -> dict[str, float]:
+def describe_timing(timing: Timing) -> Timeouts:
     """The fields for operators, in seconds."""
     return {
         "election_s": timing.election_ms / 1000, "heartbeat_s": timing.heartbeat_ms / 1000,

@@ -22,6 +22,7 @@ from quorate.primitives.wire.records import (
     Register,
     Type,
 )
+from quorate.router.wire.status import CallTotals
 from quorate.shards.replica.interfaces.effects import TracedCall
 from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 from quorate.shards.replica.interfaces.surroundings import Clock
@@ -128,7 +129,7 @@ class Counts:
         self.won: Final[set[GroupId]] = set()
         """The groups of these elections since the journal took note of them."""
 
-    def summary(self) -> dict[str, int]:
+    def summary(self) -> CallTotals:
         """The sums, for the status."""
         calls = [*self.commands.values(), *self.queries.values()]
         return {

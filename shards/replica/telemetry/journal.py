@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.router.wire.answers import JournalPage
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, NODE_STATES, ClusterState, Setting
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Counts
 
@@ -140,7 +141,7 @@ class Journal:
             if groups and SYSTEM_GROUP not in groups:
                 self.add(now_ms, kind, groups=groups[:GROUPS_NAMED_MAX], count=len(groups))
 
-    def describe(self, now_ms: int, after: int) -> dict[str, Any]:
+    def describe(self, now_ms: int, after: int) -> JournalPage:
         """Everything after the entry ``after``, as plain values. ``last`` is the number to go on with."""
         return {
             "last": self._next,

@@ -6,7 +6,9 @@ import resource
 import sys
 import time
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
+
+from quorate.router.wire.status import ResourceUse
 
 WINDOW_S: Final = 1.0
 """The shortest time over which CPU usage is averaged."""
@@ -26,7 +28,7 @@ class ProcessUsage:
         self._cpu_s = time.process_time()
         self._percent: float | None = None
 
-    def describe(self, groups: int) -> dict[str, Any]:
+    def describe(self, groups: int) -> ResourceUse:
         """The values that ``docs/cli.md`` describes, for a node with ``groups`` replicas."""
         now_s, cpu_s = time.monotonic(), time.process_time()
         if now_s - self._since_s >= WINDOW_S:

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * What <code>addOnce</code> found.
+ * The result of <code>addOnce</code>.
  *
  * @param isNew Whether this call counted the member.
  *

@@ -9,7 +9,7 @@ package quorate;
  * @param session The number of the candidate's session in the election's group.
  *
  * @param data The data that the candidate campaigned with; a <code>UnreadableException</code> if the
- * bytes are no value.
+ * bytes are not a valid value.
  */
 public record Candidate<V>(
     long id,

@@ -5,12 +5,12 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A place where a number of parties wait for each other. Any call is a party, also several of one
- * client.
+ * A barrier at which a fixed number of parties wait for each other. Each call is a party, even if
+ * several come from one client.
  *
  * <p><code>await</code> returns once <code>parties</code> calls wait, and the next ones wait for each
  * other again. <code>enter</code> and <code>leave</code> are for work in rounds: all begin together,
- * and all have finished before any goes on.
+ * and all have finished before any continues.
  *
  * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
  * Another handle must give the same number or none.
@@ -42,7 +42,7 @@ public final class DistributedBarrier {
     }
 
     /**
-     * While a round runs, calls wait for the next one. Throws what <code>await</code> does, but
+     * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
      * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
      *
      * @param options <code>timeout</code>
@@ -112,7 +112,7 @@ public final class DistributedBarrier {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -158,7 +158,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, but
+         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
          * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
          *
          * @param options <code>timeout</code>
@@ -228,7 +228,7 @@ public final class DistributedBarrier {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -277,7 +277,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, but
+         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
          * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
          *
          * @param options <code>timeout</code>
@@ -363,7 +363,7 @@ public final class DistributedBarrier {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

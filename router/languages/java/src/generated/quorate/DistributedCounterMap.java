@@ -28,7 +28,7 @@ import java.util.concurrent.CompletableFuture;
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
  * Numbers must be ints of 64 bits; anything else fails with InvalidArgumentException.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedCounterMap<K> {
     private final Codec<K> k;
@@ -59,7 +59,7 @@ public final class DistributedCounterMap<K> {
 
     /**
      * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-     * one partition is read at one moment.
+     * one partition is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -169,7 +169,7 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Returns the number of entries. Each partition is counted at its own moment.
+     * Returns the number of entries. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -178,8 +178,8 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-     * moment.
+     * Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
+     * not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -188,7 +188,7 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Removes all entries. Each partition is cleared at its own moment.
+     * Removes all entries. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -198,8 +198,8 @@ public final class DistributedCounterMap<K> {
 
     /**
      * Iterates over keys and numbers, in no particular order. Each page of up to 1,000 entries of one
-     * partition is read at one moment. An entry that exists throughout comes exactly once; one that is
-     * added or removed meanwhile may be missing.
+     * partition is read atomically. An entry that exists throughout comes exactly once; one that is added
+     * or removed meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -213,8 +213,8 @@ public final class DistributedCounterMap<K> {
      * Iterates over keys and numbers, the highest number first, and ends after <code>limit</code> entries
      * (nothing: all). It reads only what it returns, and a page of each partition.
      *
-     * <p>Each page is read at one moment. An entry whose number changes meanwhile may come twice or not
-     * at all.
+     * <p>Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
+     * all.
      *
      * @param options <code>limit</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -286,7 +286,7 @@ public final class DistributedCounterMap<K> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -337,7 +337,7 @@ public final class DistributedCounterMap<K> {
 
         /**
          * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-         * one partition is read at one moment.
+         * one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -447,7 +447,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -456,8 +456,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-         * moment.
+         * Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
+         * not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -466,7 +466,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -489,7 +489,7 @@ public final class DistributedCounterMap<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -549,7 +549,7 @@ public final class DistributedCounterMap<K> {
 
         /**
          * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-         * one partition is read at one moment.
+         * one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -696,7 +696,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -708,8 +708,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
-         * moment.
+         * Returns the sum of all numbers, which may exceed 64 bits. The partitions are counted separately,
+         * not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -721,7 +721,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -746,7 +746,7 @@ public final class DistributedCounterMap<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -9,7 +9,7 @@ import java.util.concurrent.CompletableFuture;
  * came.
  *
  * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
- * their receivers reject lower ones: only that stops a former leader that does not know yet that it
+ * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
  * was replaced.
  *
  * <p>A client may campaign several times at once; each is a candidate of its own.
@@ -45,7 +45,7 @@ public final class DistributedElection<V> {
 
     /**
      * Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
-     * candidates and 256 KiB, each at one moment.
+     * candidates and 256 KiB, each atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -131,7 +131,7 @@ public final class DistributedElection<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -183,7 +183,7 @@ public final class DistributedElection<V> {
 
         /**
          * Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
-         * candidates and 256 KiB, each at one moment.
+         * candidates and 256 KiB, each atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -243,7 +243,7 @@ public final class DistributedElection<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -302,7 +302,7 @@ public final class DistributedElection<V> {
 
         /**
          * Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
-         * candidates and 256 KiB, each at one moment.
+         * candidates and 256 KiB, each atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -374,7 +374,7 @@ public final class DistributedElection<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

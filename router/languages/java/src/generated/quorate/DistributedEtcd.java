@@ -12,16 +12,16 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Nodes that serve etcd's API use the key space of a namespace that is called <code>etcd</code>,
  * as by default here. Its revisions are etcd's: the first change has revision 2, and each call that
- * changes something adds 1. Texts that are given as keys and values stand for their UTF-8.
+ * changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
  *
  * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
  * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
- * created again, the revisions go on 1,000,000,000 higher.
+ * created again, the revisions continue 1,000,000,000 higher.
  *
- * <p>Programs that need no etcd have more from <code>DistributedKv</code>. Every call waits for the
- * cluster and fails with <code>QuorateError</code> if that fails. While the session lives, a write
- * takes effect exactly once. <code>read</code> sets how fresh an answer must be; the default is the
- * handle's level.
+ * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
+ * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the
+ * session lives, a write takes effect exactly once. <code>read</code> sets the consistency level of a
+ * read; the default is the handle's.
  */
 public final class DistributedEtcd {
     final Request.Target target;
@@ -91,7 +91,7 @@ public final class DistributedEtcd {
 
     /**
      * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-     * <code>otherwise</code> if not, at one moment.
+     * <code>otherwise</code> if not, atomically.
      *
      * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
      * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
@@ -142,8 +142,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-     * one moment. Returns how many there were. Without an argument it removes all entries.
+     * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+     * atomically. Returns how many there were. Without an argument it removes all entries.
      *
      * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
      * (byte[]), <code>timeout</code>
@@ -165,7 +165,7 @@ public final class DistributedEtcd {
 
     /**
      * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-     * such as a change of leaders, also starts it again, up to five minutes.
+     * such as a leader change, also starts it again, up to five minutes.
      *
      * @param options <code>timeout</code>
      */
@@ -211,8 +211,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-     * no watch can begin there. Throws CommandRefusedException for a later revision than the present one,
+     * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+     * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
      * and CompactedException if an earlier call named this revision or a later one.
      *
      * @param options <code>timeout</code>
@@ -271,7 +271,7 @@ public final class DistributedEtcd {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -363,7 +363,7 @@ public final class DistributedEtcd {
 
         /**
          * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, at one moment.
+         * <code>otherwise</code> if not, atomically.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
          * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
@@ -389,8 +389,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-         * one moment. Returns how many there were. Without an argument it removes all entries.
+         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+         * atomically. Returns how many there were. Without an argument it removes all entries.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>timeout</code>
@@ -412,7 +412,7 @@ public final class DistributedEtcd {
 
         /**
          * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-         * such as a change of leaders, also starts it again, up to five minutes.
+         * such as a leader change, also starts it again, up to five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -458,8 +458,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-         * no watch can begin there. Throws CommandRefusedException for a later revision than the present one,
+         * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+         * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
          * and CompactedException if an earlier call named this revision or a later one.
          *
          * @param options <code>timeout</code>
@@ -492,7 +492,7 @@ public final class DistributedEtcd {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -611,7 +611,7 @@ public final class DistributedEtcd {
 
         /**
          * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, at one moment.
+         * <code>otherwise</code> if not, atomically.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
          * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps each way, and no
@@ -648,8 +648,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-         * one moment. Returns how many there were. Without an argument it removes all entries.
+         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+         * atomically. Returns how many there were. Without an argument it removes all entries.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>timeout</code>
@@ -678,7 +678,7 @@ public final class DistributedEtcd {
 
         /**
          * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-         * such as a change of leaders, also starts it again, up to five minutes.
+         * such as a leader change, also starts it again, up to five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -739,8 +739,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-         * no watch can begin there. Throws CommandRefusedException for a later revision than the present one,
+         * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+         * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
          * and CompactedException if an earlier call named this revision or a later one.
          *
          * @param options <code>timeout</code>
@@ -779,7 +779,7 @@ public final class DistributedEtcd {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -34,7 +34,7 @@ public final class DistributedGroup<K, V> {
      * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
      * all clients see. If another client is the member <code>id</code>, the call waits until that one
      * leaves. So a program that was killed can be restarted with its id at once, and joins when its
-     * former session has ended.
+     * previous session has ended.
      *
      * <p><code>grace</code>: if the lease is lost, the member stays in the group for this many seconds,
      * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
@@ -67,8 +67,7 @@ public final class DistributedGroup<K, V> {
     }
 
     /**
-     * Iterates over the members by id. Each page of up to 1,000 members and 256 KiB is read at one
-     * moment.
+     * Iterates over the members by id. Each page of up to 1,000 members and 256 KiB is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -155,7 +154,7 @@ public final class DistributedGroup<K, V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -193,7 +192,7 @@ public final class DistributedGroup<K, V> {
          * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
          * all clients see. If another client is the member <code>id</code>, the call waits until that one
          * leaves. So a program that was killed can be restarted with its id at once, and joins when its
-         * former session has ended.
+         * previous session has ended.
          *
          * <p><code>grace</code>: if the lease is lost, the member stays in the group for this many seconds,
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
@@ -285,7 +284,7 @@ public final class DistributedGroup<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -324,7 +323,7 @@ public final class DistributedGroup<K, V> {
          * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
          * all clients see. If another client is the member <code>id</code>, the call waits until that one
          * leaves. So a program that was killed can be restarted with its id at once, and joins when its
-         * former session has ended.
+         * previous session has ended.
          *
          * <p><code>grace</code>: if the lease is lost, the member stays in the group for this many seconds,
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
@@ -444,7 +443,7 @@ public final class DistributedGroup<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -17,7 +17,7 @@ import java.util.concurrent.CompletableFuture;
  * revision.
  *
  * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
- * by itself with <code>keepHistory</code>. Without either, the history grows with every change.
+ * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
  * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
  * names that one. So does a revision from before the key space was created, such as one of a deleted
  * key space of the same name.
@@ -27,7 +27,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedKv<K, V> {
     private final Codec<K> k;
@@ -42,15 +42,15 @@ public final class DistributedKv<K, V> {
 
     /**
      * A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
-     * them at one moment, more in parts.
+     * them atomically, more in parts.
      *
      * <p>A lease without a time to live lasts as long as this client's session, so the entries show that
      * the program is alive.
      *
      * <p>A lease with a time to live ends that long after the last <code>renew</code>, whatever happens
-     * to this client. After an outage of the cluster, such as a change of leaders, that time starts
-     * again, up to five minutes. <code>state</code> and <code>lost</code> then say what the last call
-     * found, and <code>remaining</code> is 0: ask <code>info</code>.
+     * to this client. After an outage of the cluster, such as a leader change, that time starts again, up
+     * to five minutes. <code>state</code> and <code>lost</code> then say what the last call found, and
+     * <code>remaining</code> is 0: ask <code>info</code>.
      *
      * @param options none
      */
@@ -66,7 +66,7 @@ public final class DistributedKv<K, V> {
 
     /**
      * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-     * as it was at that revision. Throws UnreadableException if the stored bytes are no value.
+     * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
      *
      * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -134,7 +134,7 @@ public final class DistributedKv<K, V> {
 
     /**
      * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-     * <code>otherwise</code> if not, at one moment. Without checks it runs <code>then</code>.
+     * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
      *
      * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
      * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
@@ -246,8 +246,8 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-     * one moment however many there are. Returns whether there were any. Throws InvalidArgumentException
+     * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+     * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
      * without an argument: see <code>clear</code>.
      *
      * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
@@ -261,7 +261,7 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Removes all entries at one moment. Earlier revisions can still be read.
+     * Removes all entries atomically. Earlier revisions can still be read.
      *
      * @param options <code>timeout</code>
      */
@@ -292,9 +292,9 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-     * no watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-     * later revision than the present one.
+     * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+     * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
+     * later revision than the current one.
      *
      * @param options <code>timeout</code>
      */
@@ -365,7 +365,7 @@ public final class DistributedKv<K, V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -398,7 +398,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision. Throws UnreadableException if the stored bytes are no value.
+         * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -466,7 +466,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, at one moment. Without checks it runs <code>then</code>.
+         * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
          *
          * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
          * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
@@ -492,8 +492,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-         * one moment however many there are. Returns whether there were any. Throws InvalidArgumentException
+         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+         * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
          * without an argument: see <code>clear</code>.
          *
          * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
@@ -507,7 +507,7 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes all entries at one moment. Earlier revisions can still be read.
+         * Removes all entries atomically. Earlier revisions can still be read.
          *
          * @param options <code>timeout</code>
          */
@@ -527,9 +527,9 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-         * no watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-         * later revision than the present one.
+         * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+         * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
+         * later revision than the current one.
          *
          * @param options <code>timeout</code>
          */
@@ -573,7 +573,7 @@ public final class DistributedKv<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -607,7 +607,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision. Throws UnreadableException if the stored bytes are no value.
+         * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -710,7 +710,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, at one moment. Without checks it runs <code>then</code>.
+         * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
          *
          * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
          * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
@@ -749,8 +749,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix, at
-         * one moment however many there are. Returns whether there were any. Throws InvalidArgumentException
+         * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
+         * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
          * without an argument: see <code>clear</code>.
          *
          * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
@@ -768,7 +768,7 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes all entries at one moment. Earlier revisions can still be read.
+         * Removes all entries atomically. Earlier revisions can still be read.
          *
          * @param options <code>timeout</code>
          */
@@ -791,9 +791,9 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Frees what only earlier revisions than <code>revision</code> show. They can no longer be read, and
-         * no watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-         * later revision than the present one.
+         * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
+         * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
+         * later revision than the current one.
          *
          * @param options <code>timeout</code>
          */
@@ -845,7 +845,7 @@ public final class DistributedKv<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -5,7 +5,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A count that clients count down, while others wait until it is 0: "go on when all five have
+ * A count that clients count down, while others wait until it is 0: "continue when all five have
  * started".
  *
  * <p><code>count</code> is the first count if this call creates the latch; without it that is 1.
@@ -51,7 +51,7 @@ public final class DistributedLatch {
     }
 
     /**
-     * Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0.
+     * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
      *
      * @param options <code>count</code> (Long), <code>timeout</code>
      */
@@ -74,7 +74,7 @@ public final class DistributedLatch {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -137,7 +137,7 @@ public final class DistributedLatch {
         }
 
         /**
-         * Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0.
+         * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
          *
          * @param options <code>count</code> (Long), <code>timeout</code>
          */
@@ -160,7 +160,7 @@ public final class DistributedLatch {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -232,7 +232,7 @@ public final class DistributedLatch {
         }
 
         /**
-         * Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0.
+         * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
          *
          * @param options <code>count</code> (Long), <code>timeout</code>
          */
@@ -259,7 +259,7 @@ public final class DistributedLatch {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -14,7 +14,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedList<V> {
     private final Codec<V> v;
@@ -75,7 +75,8 @@ public final class DistributedList<V> {
 
     /**
      * Removes the element at <code>index</code> and returns it. Throws NotFoundException if there is
-     * none. An element whose bytes are no value is removed, too, but UnreadableException is raised.
+     * none. An element whose bytes are not a valid value is removed, too, but UnreadableException is
+     * raised.
      *
      * @param options <code>index</code> (Long), <code>timeout</code>
      */
@@ -97,9 +98,9 @@ public final class DistributedList<V> {
      * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
      * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
      *
-     * <p>Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be
-     * missed. For a value that contains a dict with several keys, the client reads the elements itself,
-     * like <code>slice</code>.
+     * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
+     * For a value that contains a dict with several keys, the client reads the elements itself, like
+     * <code>slice</code>.
      *
      * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -127,8 +128,8 @@ public final class DistributedList<V> {
 
     /**
      * Iterates over the elements from <code>start</code> up to but not including <code>stop</code>
-     * (nothing: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at
-     * one moment. If other clients insert or remove elements meanwhile, some elements may come twice or
+     * (nothing: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
+     * atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
      * not at all.
      *
      * @param options <code>start</code> (Long), <code>stop</code> (Long), <code>read</code> (ReadLevel),
@@ -148,8 +149,8 @@ public final class DistributedList<V> {
      * moment. The options are those of <code>watch</code>.
      *
      * <p>With <code>initial</code>, the elements come first, as <code>listed</code> events. Changes among
-     * those that are already listed may come in between. So a copy is true if it applies each event at
-     * its index, and takes <code>listed</code> like <code>inserted</code>.
+     * those that are already listed may come in between. So a copy stays correct if it applies each event
+     * at its index, and takes <code>listed</code> like <code>inserted</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -178,7 +179,7 @@ public final class DistributedList<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -259,7 +260,8 @@ public final class DistributedList<V> {
 
         /**
          * Removes the element at <code>index</code> and returns it. Throws NotFoundException if there is
-         * none. An element whose bytes are no value is removed, too, but UnreadableException is raised.
+         * none. An element whose bytes are not a valid value is removed, too, but UnreadableException is
+         * raised.
          *
          * @param options <code>index</code> (Long), <code>timeout</code>
          */
@@ -281,9 +283,9 @@ public final class DistributedList<V> {
          * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
          * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
          *
-         * <p>Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be
-         * missed. For a value that contains a dict with several keys, the client reads the elements itself,
-         * like <code>slice</code>.
+         * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
+         * For a value that contains a dict with several keys, the client reads the elements itself, like
+         * <code>slice</code>.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -324,7 +326,7 @@ public final class DistributedList<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -423,7 +425,8 @@ public final class DistributedList<V> {
 
         /**
          * Removes the element at <code>index</code> and returns it. Throws NotFoundException if there is
-         * none. An element whose bytes are no value is removed, too, but UnreadableException is raised.
+         * none. An element whose bytes are not a valid value is removed, too, but UnreadableException is
+         * raised.
          *
          * @param options <code>index</code> (Long), <code>timeout</code>
          */
@@ -452,9 +455,9 @@ public final class DistributedList<V> {
          * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
          * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
          *
-         * <p>Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be
-         * missed. For a value that contains a dict with several keys, the client reads the elements itself,
-         * like <code>slice</code>.
+         * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
+         * For a value that contains a dict with several keys, the client reads the elements itself, like
+         * <code>slice</code>.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -507,7 +510,7 @@ public final class DistributedList<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -11,8 +11,8 @@ import java.util.concurrent.CompletableFuture;
  * it along, and have the resource reject lower tokens.
  *
  * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
- * before the release, the lock stays closed for this many seconds. A client that was cut off has that
- * time to notice.
+ * before the release, the lock stays closed for this many seconds. A partitioned client has that time
+ * to notice.
  */
 public final class DistributedLock {
     final Request.Target target;
@@ -55,7 +55,7 @@ public final class DistributedLock {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -143,7 +143,7 @@ public final class DistributedLock {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -239,7 +239,7 @@ public final class DistributedLock {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -12,18 +12,18 @@ import java.util.concurrent.CompletableFuture;
  * Entries in the order of their appends, which all clients can read, and read again.
  *
  * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
- * <code>tail</code> goes on with each new entry. <code>consume</code> does so for a named consumer,
+ * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
  * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
- * goes on where it stopped.
+ * resumes where it stopped.
  *
  * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
  * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
  * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
- * many, and can then go on.
+ * many, and can then continue.
  *
  * <p>Values are like a map's. Every call waits for the cluster and fails with
- * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
- * default is the handle's level.
+ * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+ * the default is the handle's.
  */
 public final class DistributedLog<V> {
     private final Codec<V> v;
@@ -45,7 +45,7 @@ public final class DistributedLog<V> {
 
     /**
      * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-     * and 1 MiB, all of them side by side or none.
+     * and 1 MiB, either all of them, consecutively, or none.
      *
      * @param options <code>timeout</code>
      */
@@ -77,9 +77,9 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Like <code>read</code>, and goes on with new entries as they are appended. Throws
-     * EntriesMissedException if it reads too slowly, DeletedException if the log is deleted while it
-     * waits, and CompactedException if the cluster is restored from a backup.
+     * Like <code>read</code>, and follows new entries as they are appended. Throws EntriesMissedException
+     * if it reads too slowly, DeletedException if the log is deleted while it waits, and
+     * CompactedException if the cluster is restored from a backup.
      *
      * <p><code>from</code> nothing: only with entries that are appended after the loop has begun, which
      * may be later than this call.
@@ -102,9 +102,9 @@ public final class DistributedLog<V> {
      * entries again; <code>save</code> saves an exact position. Use one consumer of a name at a time, for
      * example under a lock: two of them both get every entry.
      *
-     * <p>Throws EntriesMissedException once if entries were removed unread. Iterate again to go on behind
-     * them. If the cluster is restored from a backup, the consumer goes on at the position that was saved
-     * there.
+     * <p>Throws EntriesMissedException once if entries were removed unread. Iterate again to continue
+     * after them. If the cluster is restored from a backup, the consumer resumes at the position that was
+     * saved there.
      *
      * @param options <code>from</code> (Long), <code>timeout</code>
      */
@@ -164,7 +164,7 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Removes all entries. Indexes and consumers go on.
+     * Removes all entries. Indexes keep growing, and consumers keep their positions.
      *
      * @param options <code>timeout</code>
      */
@@ -173,10 +173,9 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Sets what the log keeps at most from now on: a number of entries, the size of their values in
-     * bytes, and their age in seconds; nothing: no limit. The first entries are removed when one of these
-     * is exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too
-     * large.
+     * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
+     * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
+     * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
      *
      * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
      * <code>timeout</code>
@@ -234,7 +233,7 @@ public final class DistributedLog<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -276,7 +275,7 @@ public final class DistributedLog<V> {
 
         /**
          * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-         * and 1 MiB, all of them side by side or none.
+         * and 1 MiB, either all of them, consecutively, or none.
          *
          * @param options <code>timeout</code>
          */
@@ -331,7 +330,7 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Removes all entries. Indexes and consumers go on.
+         * Removes all entries. Indexes keep growing, and consumers keep their positions.
          *
          * @param options <code>timeout</code>
          */
@@ -340,10 +339,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets what the log keeps at most from now on: a number of entries, the size of their values in
-         * bytes, and their age in seconds; nothing: no limit. The first entries are removed when one of these
-         * is exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too
-         * large.
+         * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
+         * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
+         * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -385,7 +383,7 @@ public final class DistributedLog<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -431,7 +429,7 @@ public final class DistributedLog<V> {
 
         /**
          * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-         * and 1 MiB, all of them side by side or none.
+         * and 1 MiB, either all of them, consecutively, or none.
          *
          * @param options <code>timeout</code>
          */
@@ -506,7 +504,7 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Removes all entries. Indexes and consumers go on.
+         * Removes all entries. Indexes keep growing, and consumers keep their positions.
          *
          * @param options <code>timeout</code>
          */
@@ -516,10 +514,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets what the log keeps at most from now on: a number of entries, the size of their values in
-         * bytes, and their age in seconds; nothing: no limit. The first entries are removed when one of these
-         * is exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too
-         * large.
+         * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
+         * age in seconds; nothing: no limit. The first entries are removed when one of these is exceeded.
+         * Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -572,7 +569,7 @@ public final class DistributedLog<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -19,10 +19,10 @@ import java.util.function.UnaryOperator;
  * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
  * 1, 1.0 and true differ.
  *
- * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
- * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
- * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
- * and its value replaced, like any other.
+ * <p>Other clients may store bytes that are not a valid value or key. <code>get</code> then fails
+ * with <code>UnreadableException</code>. Listings, watches and <code>getMany</code> continue, and
+ * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
+ * removed, and its value replaced, like any other.
  *
  * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
  * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
@@ -44,7 +44,7 @@ import java.util.function.UnaryOperator;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedMap<K, V> {
     private final Codec<K> k;
@@ -76,7 +76,7 @@ public final class DistributedMap<K, V> {
 
     /**
      * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-     * if the stored bytes are no value.
+     * if the stored bytes are not a valid value.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -164,8 +164,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-     * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+     * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+     * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
      * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
      * removed the entry.
      *
@@ -203,8 +203,8 @@ public final class DistributedMap<K, V> {
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
      * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-     * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-     * 64 bits; then nothing changes.
+     * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+     * beyond 64 bits; then nothing changes.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
      */
@@ -219,7 +219,7 @@ public final class DistributedMap<K, V> {
      *
      * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
      * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-     * expires or is put again. Throws InvalidArgumentException if the value is no int.
+     * expires or is put again. Throws InvalidArgumentException if the value is not an int.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -253,7 +253,7 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Returns the number of entries. Each partition is counted at its own moment.
+     * Returns the number of entries. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -262,7 +262,7 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Removes all entries. Each partition is cleared at its own moment.
+     * Removes all entries. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -272,7 +272,7 @@ public final class DistributedMap<K, V> {
 
     /**
      * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-     * 256 KiB of one partition is read at one moment.
+     * 256 KiB of one partition is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -292,8 +292,8 @@ public final class DistributedMap<K, V> {
 
     /**
      * Iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
-     * of one partition is read at one moment. An entry that exists throughout comes exactly once; one
-     * that is put or removed meanwhile may be missing.
+     * of one partition is read atomically. An entry that exists throughout comes exactly once; one that
+     * is put or removed meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -374,7 +374,7 @@ public final class DistributedMap<K, V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -423,7 +423,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-         * if the stored bytes are no value.
+         * if the stored bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -511,8 +511,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+         * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
          * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
          * removed the entry.
          *
@@ -550,8 +550,8 @@ public final class DistributedMap<K, V> {
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
          * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-         * 64 bits; then nothing changes.
+         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+         * beyond 64 bits; then nothing changes.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
          */
@@ -566,7 +566,7 @@ public final class DistributedMap<K, V> {
          *
          * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
          * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -600,7 +600,7 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -609,7 +609,7 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -619,7 +619,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read at one moment.
+         * 256 KiB of one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -652,7 +652,7 @@ public final class DistributedMap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -686,7 +686,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-         * if the stored bytes are no value.
+         * if the stored bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -826,8 +826,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+         * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
          * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
          * removed the entry.
          *
@@ -876,8 +876,8 @@ public final class DistributedMap<K, V> {
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
          * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-         * 64 bits; then nothing changes.
+         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+         * beyond 64 bits; then nothing changes.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
          */
@@ -897,7 +897,7 @@ public final class DistributedMap<K, V> {
          *
          * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
          * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -942,7 +942,7 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -954,7 +954,7 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -965,7 +965,7 @@ public final class DistributedMap<K, V> {
 
         /**
          * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read at one moment.
+         * 256 KiB of one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1006,7 +1006,7 @@ public final class DistributedMap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

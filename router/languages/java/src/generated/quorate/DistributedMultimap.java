@@ -20,12 +20,12 @@ import java.util.concurrent.CompletableFuture;
  * Calls about one key are linearizable. A call about several keys is atomic within a partition at
  * most.
  *
- * <p>Other clients may store bytes that are no value. Listings and watches give a
+ * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
  * <code>UnreadableException</code> in their place.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedMultimap<K, V> {
     private final Codec<K> k;
@@ -40,7 +40,7 @@ public final class DistributedMultimap<K, V> {
 
     /**
      * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-     * to 1,000 values and 256 KiB are read at one moment; for more, see <code>values</code>.
+     * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -50,8 +50,8 @@ public final class DistributedMultimap<K, V> {
 
     /**
      * Iterates over the values of <code>key</code>, in the order in which they were put. Each page of up
-     * to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes exactly
-     * once; one that is put or removed meanwhile may be missing.
+     * to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes exactly once;
+     * one that is put or removed meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -90,7 +90,7 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Adds <code>value</code> behind the other values of <code>key</code>. Returns false if the key
+     * Adds <code>value</code> after the other values of <code>key</code>. Returns false if the key
      * already had it; then nothing changes.
      *
      * @param options <code>timeout</code>
@@ -141,7 +141,7 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Returns the number of all values. Each partition is counted at its own moment.
+     * Returns the number of all values. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -150,7 +150,7 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Returns the number of keys that have values. Each partition is counted at its own moment.
+     * Returns the number of keys that have values. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -159,7 +159,7 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Removes all values of all keys. Each partition is cleared at its own moment.
+     * Removes all values of all keys. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -234,7 +234,7 @@ public final class DistributedMultimap<K, V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -267,7 +267,7 @@ public final class DistributedMultimap<K, V> {
 
         /**
          * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-         * to 1,000 values and 256 KiB are read at one moment; for more, see <code>values</code>.
+         * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -303,7 +303,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Adds <code>value</code> behind the other values of <code>key</code>. Returns false if the key
+         * Adds <code>value</code> after the other values of <code>key</code>. Returns false if the key
          * already had it; then nothing changes.
          *
          * @param options <code>timeout</code>
@@ -354,7 +354,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Returns the number of all values. Each partition is counted at its own moment.
+         * Returns the number of all values. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -363,7 +363,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Returns the number of keys that have values. Each partition is counted at its own moment.
+         * Returns the number of keys that have values. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -372,7 +372,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Removes all values of all keys. Each partition is cleared at its own moment.
+         * Removes all values of all keys. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -395,7 +395,7 @@ public final class DistributedMultimap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -429,7 +429,7 @@ public final class DistributedMultimap<K, V> {
 
         /**
          * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-         * to 1,000 values and 256 KiB are read at one moment; for more, see <code>values</code>.
+         * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -484,7 +484,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Adds <code>value</code> behind the other values of <code>key</code>. Returns false if the key
+         * Adds <code>value</code> after the other values of <code>key</code>. Returns false if the key
          * already had it; then nothing changes.
          *
          * @param options <code>timeout</code>
@@ -551,7 +551,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Returns the number of all values. Each partition is counted at its own moment.
+         * Returns the number of all values. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -563,7 +563,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Returns the number of keys that have values. Each partition is counted at its own moment.
+         * Returns the number of keys that have values. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -575,7 +575,7 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Removes all values of all keys. Each partition is cleared at its own moment.
+         * Removes all values of all keys. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -600,7 +600,7 @@ public final class DistributedMultimap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -19,13 +19,13 @@ import java.util.concurrent.CompletableFuture;
  * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
  * is delivered at most once.
  *
- * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
- * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
- * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
- * element.
+ * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
+ * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
+ * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
+ * and return it in place of the element.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedQueue<V> {
     private final Codec<V> v;
@@ -47,9 +47,9 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-     * side by side or none. Throws <code>QueueFullException</code> when a command finds no room; its
-     * <code>offered</code> says how many elements were appended before.
+     * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
+     * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
+     * its <code>offered</code> says how many elements were appended before.
      *
      * @param options <code>timeout</code>
      */
@@ -109,7 +109,7 @@ public final class DistributedQueue<V> {
 
     /**
      * Iterates over the elements in their order, and leaves them in the queue. Each page of up to 1,000
-     * elements and 256 KiB is read at one moment.
+     * elements and 256 KiB is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -151,7 +151,7 @@ public final class DistributedQueue<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -193,9 +193,9 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-         * side by side or none. Throws <code>QueueFullException</code> when a command finds no room; its
-         * <code>offered</code> says how many elements were appended before.
+         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
+         * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
+         * its <code>offered</code> says how many elements were appended before.
          *
          * @param options <code>timeout</code>
          */
@@ -268,7 +268,7 @@ public final class DistributedQueue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -314,9 +314,9 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
-         * side by side or none. Throws <code>QueueFullException</code> when a command finds no room; its
-         * <code>offered</code> says how many elements were appended before.
+         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
+         * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
+         * its <code>offered</code> says how many elements were appended before.
          *
          * @param options <code>timeout</code>
          */
@@ -403,7 +403,7 @@ public final class DistributedQueue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -7,9 +7,9 @@ import java.util.concurrent.CompletableFuture;
 /**
  * A lock for many readers or one writer at a time, among all clients of the cluster.
  *
- * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all former holders.
- * Send it along with each write, and have the resource reject lower tokens than that of the last
- * writer.
+ * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all previous
+ * holders. Send it along with each write, and have the resource reject lower tokens than that of the
+ * last writer.
  */
 public final class DistributedReadWriteLock {
     final Request.Target target;
@@ -47,7 +47,7 @@ public final class DistributedReadWriteLock {
     }
 
     /**
-     * Iterates over the holders. Each page of up to 1,000 is read at one moment.
+     * Iterates over the holders. Each page of up to 1,000 is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -72,7 +72,7 @@ public final class DistributedReadWriteLock {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -118,7 +118,7 @@ public final class DistributedReadWriteLock {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -166,7 +166,7 @@ public final class DistributedReadWriteLock {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

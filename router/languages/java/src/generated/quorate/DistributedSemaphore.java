@@ -9,7 +9,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
  * one. Another handle must give the same number or none. <code>resize</code> changes the number
- * later. Handles may then give the first number, the present one or none.
+ * later. Handles may then give the first number, the current one or none.
  *
  * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
  * task may hold several grants, and only the grant itself releases its permits.
@@ -73,7 +73,7 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Iterates over the grants. Each page of up to 1,000 is read at one moment.
+     * Iterates over the grants. Each page of up to 1,000 is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -98,7 +98,7 @@ public final class DistributedSemaphore {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -195,7 +195,7 @@ public final class DistributedSemaphore {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -308,7 +308,7 @@ public final class DistributedSemaphore {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -11,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1"
  * differ. Anything else fails with InvalidArgumentException, or TooLargeException, before it is sent.
- * Other clients may store bytes that are no element. Listings and watches give a
+ * Other clients may store bytes that are not a valid element. Listings and watches return a
  * <code>UnreadableException</code> in their place, which <code>remove</code> accepts.
  *
  * <p>A set has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
@@ -28,7 +28,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedSet<K> {
     private final Codec<K> k;
@@ -99,7 +99,7 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Returns the number of elements. Each partition is counted at its own moment.
+     * Returns the number of elements. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -108,7 +108,7 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Removes all elements. Each partition is cleared at its own moment.
+     * Removes all elements. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -118,8 +118,8 @@ public final class DistributedSet<K> {
 
     /**
      * Iterates over the elements, in no particular order. Each page of up to 1,000 elements and 256 KiB
-     * of one partition is read at one moment. An element that exists throughout comes exactly once; one
-     * that is added or removed meanwhile may be missing.
+     * of one partition is read atomically. An element that exists throughout comes exactly once; one that
+     * is added or removed meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -178,7 +178,7 @@ public final class DistributedSet<K> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -269,7 +269,7 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Returns the number of elements. Each partition is counted at its own moment.
+         * Returns the number of elements. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -278,7 +278,7 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes all elements. Each partition is cleared at its own moment.
+         * Removes all elements. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -301,7 +301,7 @@ public final class DistributedSet<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -411,7 +411,7 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Returns the number of elements. Each partition is counted at its own moment.
+         * Returns the number of elements. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -423,7 +423,7 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes all elements. Each partition is cleared at its own moment.
+         * Removes all elements. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -448,7 +448,7 @@ public final class DistributedSet<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

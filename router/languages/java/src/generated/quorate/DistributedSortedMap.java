@@ -10,15 +10,15 @@ import java.util.function.UnaryOperator;
 
 /**
  * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
- * order (strs by code point). It has all that <code>DistributedMap</code> has, and finds neighbours,
- * ranges and both ends.
+ * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
+ * neighbours, ranges and both ends.
  *
- * <p>A sorted map has one partition by default, so that each call sees and changes all entries at one
- * moment: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
+ * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
+ * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
  * same for ten entries and for a million. In return, one Raft group carries the whole load. With
  * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
- * groups by their hash. Calls about one key then scale as in a map, but whatever concerns the order
- * asks all partitions, each at its own moment.
+ * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
+ * order asks each partition separately, and is not atomic.
  */
 public final class DistributedSortedMap<K, V> {
     private final Codec<K> k;
@@ -142,7 +142,7 @@ public final class DistributedSortedMap<K, V> {
      * is no bound. <code>limit</code> is the most entries to return. <code>reverse</code> begins with the
      * last one.
      *
-     * <p>Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment;
+     * <p>Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically;
      * <code>pages</code> shows them with their positions. An entry that exists throughout comes exactly
      * once. Throws DeletedException if the map is deleted meanwhile.
      *
@@ -244,9 +244,9 @@ public final class DistributedSortedMap<K, V> {
      * Returns how many it removed. Throws InvalidArgumentException without an argument: see
      * <code>clear</code>.
      *
-     * <p>Each entry is removed at its own moment, so others may see a part of the range. An entry that is
+     * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
      * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-     * The key space, <code>client.kv</code>, removes a range at one moment.
+     * The key space, <code>client.kv</code>, removes a range atomically.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>timeout</code>
@@ -257,7 +257,7 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-     * if the stored bytes are no value.
+     * if the stored bytes are not a valid value.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -345,8 +345,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-     * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+     * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+     * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
      * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
      * removed the entry.
      *
@@ -384,8 +384,8 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
      * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-     * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-     * 64 bits; then nothing changes.
+     * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+     * beyond 64 bits; then nothing changes.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
      */
@@ -400,7 +400,7 @@ public final class DistributedSortedMap<K, V> {
      *
      * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
      * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-     * expires or is put again. Throws InvalidArgumentException if the value is no int.
+     * expires or is put again. Throws InvalidArgumentException if the value is not an int.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -434,7 +434,7 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the number of entries. Each partition is counted at its own moment.
+     * Returns the number of entries. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -443,7 +443,7 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Removes all entries. Each partition is cleared at its own moment.
+     * Removes all entries. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -453,7 +453,7 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-     * 256 KiB of one partition is read at one moment.
+     * 256 KiB of one partition is read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -520,7 +520,7 @@ public final class DistributedSortedMap<K, V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -672,9 +672,9 @@ public final class DistributedSortedMap<K, V> {
          * Returns how many it removed. Throws InvalidArgumentException without an argument: see
          * <code>clear</code>.
          *
-         * <p>Each entry is removed at its own moment, so others may see a part of the range. An entry that is
+         * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
          * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-         * The key space, <code>client.kv</code>, removes a range at one moment.
+         * The key space, <code>client.kv</code>, removes a range atomically.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -685,7 +685,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-         * if the stored bytes are no value.
+         * if the stored bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -773,8 +773,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+         * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
          * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
          * removed the entry.
          *
@@ -812,8 +812,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
          * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-         * 64 bits; then nothing changes.
+         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+         * beyond 64 bits; then nothing changes.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
          */
@@ -828,7 +828,7 @@ public final class DistributedSortedMap<K, V> {
          *
          * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
          * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -862,7 +862,7 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -871,7 +871,7 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -881,7 +881,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read at one moment.
+         * 256 KiB of one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -914,7 +914,7 @@ public final class DistributedSortedMap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -1090,9 +1090,9 @@ public final class DistributedSortedMap<K, V> {
          * Returns how many it removed. Throws InvalidArgumentException without an argument: see
          * <code>clear</code>.
          *
-         * <p>Each entry is removed at its own moment, so others may see a part of the range. An entry that is
+         * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
          * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-         * The key space, <code>client.kv</code>, removes a range at one moment.
+         * The key space, <code>client.kv</code>, removes a range atomically.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -1107,7 +1107,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
-         * if the stored bytes are no value.
+         * if the stored bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1247,8 +1247,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
-         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * Removes the entry and returns its value, or nothing if there is none. It is atomic: of several
+         * callers, one gets the value. If the stored bytes are not a valid value, the entry is still removed,
          * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
          * removed the entry.
          *
@@ -1297,8 +1297,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
          * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
-         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
-         * 64 bits; then nothing changes.
+         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
+         * beyond 64 bits; then nothing changes.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
          */
@@ -1318,7 +1318,7 @@ public final class DistributedSortedMap<K, V> {
          *
          * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
          * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
-         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         * expires or is put again. Throws InvalidArgumentException if the value is not an int.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -1363,7 +1363,7 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries. Each partition is counted at its own moment.
+         * Returns the number of entries. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1375,7 +1375,7 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes all entries. Each partition is cleared at its own moment.
+         * Removes all entries. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -1386,7 +1386,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read at one moment.
+         * 256 KiB of one partition is read atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1427,7 +1427,7 @@ public final class DistributedSortedMap<K, V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -8,11 +8,11 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
- * point). It has all that <code>DistributedSet</code> has, and finds neighbours, ranges and both
+ * point). It has all methods of <code>DistributedSet</code>, and finds neighbours, ranges and both
  * ends.
  *
- * <p>Like a sorted map, it has one partition by default, so that each call sees and changes all
- * elements at one moment. With <code>partitions</code> (1 to 1,024), given when the set is created,
+ * <p>Like a sorted map, it has one partition by default, so that each call sees and changes one
+ * consistent state. With <code>partitions</code> (1 to 1,024), given when the set is created,
  * elements are spread over many groups; see <code>DistributedSortedMap</code>.
  */
 public final class DistributedSortedSet<K> {
@@ -115,9 +115,9 @@ public final class DistributedSortedSet<K> {
      * no bound. <code>limit</code> is the most elements to return. <code>reverse</code> begins with the
      * last one.
      *
-     * <p>Elements are read in pages of up to 1,000, each at one moment; <code>pages</code> shows them
-     * with their positions. An element that exists throughout comes exactly once. Throws DeletedException
-     * if the set is deleted meanwhile.
+     * <p>Elements are read in pages of up to 1,000, each atomically; <code>pages</code> shows them with
+     * their positions. An element that exists throughout comes exactly once. Throws DeletedException if
+     * the set is deleted meanwhile.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>limit</code> (Long),
      * <code>reverse</code> (Boolean), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -195,7 +195,7 @@ public final class DistributedSortedSet<K> {
      * Returns how many it removed. Throws InvalidArgumentException without an argument: see
      * <code>clear</code>.
      *
-     * <p>Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element
+     * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
      * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
      * removed.
      *
@@ -266,7 +266,7 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Returns the number of elements. Each partition is counted at its own moment.
+     * Returns the number of elements. The partitions are counted separately, not atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -275,7 +275,7 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Removes all elements. Each partition is cleared at its own moment.
+     * Removes all elements. The partitions are cleared separately, not atomically.
      *
      * @param options <code>timeout</code>
      */
@@ -332,7 +332,7 @@ public final class DistributedSortedSet<K> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -465,7 +465,7 @@ public final class DistributedSortedSet<K> {
          * Returns how many it removed. Throws InvalidArgumentException without an argument: see
          * <code>clear</code>.
          *
-         * <p>Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element
+         * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
          * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
          * removed.
          *
@@ -536,7 +536,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns the number of elements. Each partition is counted at its own moment.
+         * Returns the number of elements. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -545,7 +545,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes all elements. Each partition is cleared at its own moment.
+         * Removes all elements. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -568,7 +568,7 @@ public final class DistributedSortedSet<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -739,7 +739,7 @@ public final class DistributedSortedSet<K> {
          * Returns how many it removed. Throws InvalidArgumentException without an argument: see
          * <code>clear</code>.
          *
-         * <p>Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element
+         * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
          * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
          * removed.
          *
@@ -832,7 +832,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns the number of elements. Each partition is counted at its own moment.
+         * Returns the number of elements. The partitions are counted separately, not atomically.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -844,7 +844,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes all elements. Each partition is cleared at its own moment.
+         * Removes all elements. The partitions are cleared separately, not atomically.
          *
          * @param options <code>timeout</code>
          */
@@ -869,7 +869,7 @@ public final class DistributedSortedSet<K> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -22,7 +22,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedTree<V> {
     private final Codec<V> v;
@@ -56,9 +56,8 @@ public final class DistributedTree<V> {
      * Sets the value of a node, or creates the node with it, and returns the value's revision.
      * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
      *
-     * <p>The node changes at one moment. A new node takes a second request: the first one finds that
-     * there is nothing to set. If other clients remove and create the node in between, the call begins
-     * anew.
+     * <p>The change is atomic. A new node takes a second request: the first one finds that there is
+     * nothing to set. If other clients remove and create the node in between, the call starts over.
      *
      * @param options <code>recursive</code> (Boolean), <code>timeout</code>
      */
@@ -68,7 +67,7 @@ public final class DistributedTree<V> {
 
     /**
      * Returns the value of a node, or nothing if there is none. Throws UnreadableException if the stored
-     * bytes are no value.
+     * bytes are not a valid value.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -108,8 +107,8 @@ public final class DistributedTree<V> {
      * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
      *
      * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-     * there are any. Up to 150 nodes disappear at one moment; more of them in parts, from the end, so
-     * that no node is ever without its parent. If the call fails or is cancelled then, some may have been
+     * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
+     * no node is ever without its parent. If the call fails or is cancelled then, some may have been
      * removed.
      *
      * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
@@ -120,7 +119,7 @@ public final class DistributedTree<V> {
 
     /**
      * Iterates over the names of the nodes right below <code>path</code>, in order. Each page of up to
-     * 1,000 is read at one moment. There are none if the node does not exist.
+     * 1,000 is read atomically. There are none if the node does not exist.
      *
      * @param options <code>path</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -133,7 +132,7 @@ public final class DistributedTree<V> {
 
     /**
      * Iterates over the paths and values of a node and all nodes below it: each node before its children,
-     * and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
+     * and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically.
      *
      * @param options <code>path</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -197,7 +196,7 @@ public final class DistributedTree<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -251,9 +250,8 @@ public final class DistributedTree<V> {
          * Sets the value of a node, or creates the node with it, and returns the value's revision.
          * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
          *
-         * <p>The node changes at one moment. A new node takes a second request: the first one finds that
-         * there is nothing to set. If other clients remove and create the node in between, the call begins
-         * anew.
+         * <p>The change is atomic. A new node takes a second request: the first one finds that there is
+         * nothing to set. If other clients remove and create the node in between, the call starts over.
          *
          * @param options <code>recursive</code> (Boolean), <code>timeout</code>
          */
@@ -263,7 +261,7 @@ public final class DistributedTree<V> {
 
         /**
          * Returns the value of a node, or nothing if there is none. Throws UnreadableException if the stored
-         * bytes are no value.
+         * bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -303,8 +301,8 @@ public final class DistributedTree<V> {
          * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
          *
          * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear at one moment; more of them in parts, from the end, so
-         * that no node is ever without its parent. If the call fails or is cancelled then, some may have been
+         * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
+         * no node is ever without its parent. If the call fails or is cancelled then, some may have been
          * removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
@@ -346,7 +344,7 @@ public final class DistributedTree<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -408,9 +406,8 @@ public final class DistributedTree<V> {
          * Sets the value of a node, or creates the node with it, and returns the value's revision.
          * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
          *
-         * <p>The node changes at one moment. A new node takes a second request: the first one finds that
-         * there is nothing to set. If other clients remove and create the node in between, the call begins
-         * anew.
+         * <p>The change is atomic. A new node takes a second request: the first one finds that there is
+         * nothing to set. If other clients remove and create the node in between, the call starts over.
          *
          * @param options <code>recursive</code> (Boolean), <code>timeout</code>
          */
@@ -424,7 +421,7 @@ public final class DistributedTree<V> {
 
         /**
          * Returns the value of a node, or nothing if there is none. Throws UnreadableException if the stored
-         * bytes are no value.
+         * bytes are not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -481,8 +478,8 @@ public final class DistributedTree<V> {
          * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
          *
          * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear at one moment; more of them in parts, from the end, so
-         * that no node is ever without its parent. If the call fails or is cancelled then, some may have been
+         * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
+         * no node is ever without its parent. If the call fails or is cancelled then, some may have been
          * removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
@@ -533,7 +530,7 @@ public final class DistributedTree<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

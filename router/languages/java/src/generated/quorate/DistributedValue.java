@@ -15,9 +15,9 @@ import java.util.function.UnaryOperator;
  * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
  * value that is unset reads as nothing.
  *
- * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
- * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
- * the value. It can be set anew and unset like any other.
+ * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
+ * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
+ * return it in place of the value. It can be set again and unset like any other.
  *
  * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
  * time: a value never expires early, but may be seen a little longer. Setting it again without
@@ -25,7 +25,7 @@ import java.util.function.UnaryOperator;
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
- * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ * <code>read</code> sets the consistency level of a read; the default is the handle's.
  */
 public final class DistributedValue<V> {
     private final Codec<V> v;
@@ -37,8 +37,8 @@ public final class DistributedValue<V> {
     }
 
     /**
-     * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
-     * value.
+     * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are
+     * not a valid value.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -66,7 +66,7 @@ public final class DistributedValue<V> {
 
     /**
      * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
-     * were no value, the new one is set all the same, and UnreadableException is raised.
+     * were not a valid value, the new one is still set, and UnreadableException is raised.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -139,7 +139,7 @@ public final class DistributedValue<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -187,8 +187,8 @@ public final class DistributedValue<V> {
         private Async() {}
 
         /**
-         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
-         * value.
+         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are
+         * not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -216,7 +216,7 @@ public final class DistributedValue<V> {
 
         /**
          * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
-         * were no value, the new one is set all the same, and UnreadableException is raised.
+         * were not a valid value, the new one is still set, and UnreadableException is raised.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -273,7 +273,7 @@ public final class DistributedValue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -306,8 +306,8 @@ public final class DistributedValue<V> {
         private Steps() {}
 
         /**
-         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
-         * value.
+         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are
+         * not a valid value.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -345,7 +345,7 @@ public final class DistributedValue<V> {
 
         /**
          * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
-         * were no value, the new one is set all the same, and UnreadableException is raised.
+         * were not a valid value, the new one is still set, and UnreadableException is raised.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -422,7 +422,7 @@ public final class DistributedValue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -12,9 +12,9 @@ import java.util.function.Consumer;
  * Tasks for workers. Each task is given to one worker at a time, until one completes it.
  *
  * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
- * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
- * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
- * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+ * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
+ * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
+ * it may run twice if a worker is lost before the cluster knows that the task is done.
  * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
  * reject lower tokens for the same task there.
  *
@@ -23,17 +23,17 @@ import java.util.function.Consumer;
  *
  * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
  * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
- * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+ * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
  * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
  * write creates the queue, even if it is a worker's.
  *
- * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+ * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
  * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
  * and its <code>reason</code> says so.
  *
  * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
- * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
- * default is the handle's level.
+ * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+ * the default is the handle's.
  */
 public final class DistributedWorkQueue<V> {
     private final Codec<V> v;
@@ -73,7 +73,7 @@ public final class DistributedWorkQueue<V> {
     /**
      * Waits for a task and returns it. Waiting workers are served in the order of their calls.
      *
-     * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+     * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
      * it is finished or <code>extend</code> was called. Use it for work that may hang.
      *
      * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
@@ -119,7 +119,7 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+     * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
      * limit.
      *
      * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
@@ -209,7 +209,7 @@ public final class DistributedWorkQueue<V> {
 
     /**
      * Iterates over all tasks by id, dead letters included. Each page of up to 1,000 tasks and 256 KiB is
-     * read at one moment.
+     * read atomically.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -264,7 +264,7 @@ public final class DistributedWorkQueue<V> {
      * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
      * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
      * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     * continues in the background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -346,7 +346,7 @@ public final class DistributedWorkQueue<V> {
         /**
          * Waits for a task and returns it. Waiting workers are served in the order of their calls.
          *
-         * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+         * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * it is finished or <code>extend</code> was called. Use it for work that may hang.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
@@ -392,7 +392,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+         * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
          * limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
@@ -495,7 +495,7 @@ public final class DistributedWorkQueue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -567,7 +567,7 @@ public final class DistributedWorkQueue<V> {
         /**
          * Waits for a task and returns it. Waiting workers are served in the order of their calls.
          *
-         * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+         * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * it is finished or <code>extend</code> was called. Use it for work that may hang.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
@@ -625,7 +625,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+         * Limits what all workers together get from now on, and replaces the previous limits. nothing: no
          * limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
@@ -755,7 +755,7 @@ public final class DistributedWorkQueue<V> {
          * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
          * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
          * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         * continues in the background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -2,8 +2,8 @@
 package quorate;
 
 /**
- * Entries were removed before they were read, by a trim or by the log's limits. Read again to go on
- * with the first entry that is left.
+ * Entries were removed before they were read, by a trim or by the log's limits. Read again to
+ * continue with the first entry that is left.
  */
 public class EntriesMissedException extends QuorateException {
     private static final long serialVersionUID = 1;

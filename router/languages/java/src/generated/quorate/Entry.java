@@ -4,7 +4,7 @@ package quorate;
 /**
  * The value of a key, with its revisions and expiry.
  *
- * @param value A <code>UnreadableException</code> if the stored bytes are no value.
+ * @param value A <code>UnreadableException</code> if the stored bytes are not a valid value.
  *
  * @param revision The revision of the change that set the value. It only grows.
  *

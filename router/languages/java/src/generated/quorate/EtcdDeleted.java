@@ -4,7 +4,7 @@ package quorate;
 import java.util.List;
 
 /**
- * What a delete has removed.
+ * The result of a delete.
  *
  * @param deleted How many entries it has removed.
  *

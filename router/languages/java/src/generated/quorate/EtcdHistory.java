@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * Which revisions of a key space can be read.
+ * The range of revisions of a key space that can be read.
  *
  * @param oldest 0: all.
  *

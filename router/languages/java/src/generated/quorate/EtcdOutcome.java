@@ -4,7 +4,7 @@ package quorate;
 import java.util.List;
 
 /**
- * What a transaction did.
+ * The result of a transaction.
  *
  * @param held Whether all checks held.
  *

@@ -39,7 +39,7 @@ public final class HeldLocks extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -63,7 +63,7 @@ public final class HeldLocks extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -88,7 +88,7 @@ public final class HeldLocks extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */

@@ -4,7 +4,7 @@ package quorate;
 import java.time.Duration;
 
 /**
- * Which earlier revisions of a key space can be read.
+ * The range of revisions of a key space that can be read.
  *
  * @param oldest The oldest revision that can be read; 0: any.
  *

@@ -6,15 +6,15 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
- * them at one moment, more in parts.
+ * them atomically, more in parts.
  *
  * <p>A lease without a time to live lasts as long as this client's session, so the entries show that
  * the program is alive.
  *
  * <p>A lease with a time to live ends that long after the last <code>renew</code>, whatever happens
- * to this client. After an outage of the cluster, such as a change of leaders, that time starts
- * again, up to five minutes. <code>state</code> and <code>lost</code> then say what the last call
- * found, and <code>remaining</code> is 0: ask <code>info</code>.
+ * to this client. After an outage of the cluster, such as a leader change, that time starts again, up
+ * to five minutes. <code>state</code> and <code>lost</code> then say what the last call found, and
+ * <code>remaining</code> is 0: ask <code>info</code>.
  */
 public final class KvLease<K> {
     private final Codec<K> k;

@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * What a <code>Get</code> of a range read.
+ * The result of a <code>Get</code> of a range.
  *
  * @param items Keys with their entries, in order.
  *

@@ -6,7 +6,7 @@ package quorate;
  *
  * @param index Its place in the log, from 0. It never changes.
  *
- * @param value A <code>UnreadableException</code> if the bytes are no value.
+ * @param value A <code>UnreadableException</code> if the bytes are not a valid value.
  *
  * @param revision The revision of its append.
  */

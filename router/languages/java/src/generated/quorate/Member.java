@@ -6,7 +6,7 @@ package quorate;
  *
  * @param id Chosen by the client that joined.
  *
- * @param metadata What the client said about itself, such as its address.
+ * @param metadata The data that the client gave about itself, such as its address.
  *
  * @param session The number of the client's session in the Raft group. <code>quorate session
  * ls</code> shows it.

@@ -81,7 +81,7 @@ public final class Membership<K, V> extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -177,7 +177,7 @@ public final class Membership<K, V> extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -255,7 +255,7 @@ public final class Membership<K, V> extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */

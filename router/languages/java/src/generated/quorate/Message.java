@@ -6,7 +6,7 @@ package quorate;
  *
  * @param number Identifies the message. It is the same when another member gets the message later.
  *
- * @param value What was sent.
+ * @param value The value that was sent.
  */
 public record Message<V>(
     long number,

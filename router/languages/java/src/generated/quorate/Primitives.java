@@ -47,10 +47,10 @@ public class Primitives {
      * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
      * 1, 1.0 and true differ.
      *
-     * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
-     * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
-     * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
-     * and its value replaced, like any other.
+     * <p>Other clients may store bytes that are not a valid value or key. <code>get</code> then fails
+     * with <code>UnreadableException</code>. Listings, watches and <code>getMany</code> continue, and
+     * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
+     * removed, and its value replaced, like any other.
      *
      * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
      * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
@@ -72,7 +72,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -101,10 +101,10 @@ public class Primitives {
      * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
      * 1, 1.0 and true differ.
      *
-     * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
-     * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
-     * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
-     * and its value replaced, like any other.
+     * <p>Other clients may store bytes that are not a valid value or key. <code>get</code> then fails
+     * with <code>UnreadableException</code>. Listings, watches and <code>getMany</code> continue, and
+     * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
+     * removed, and its value replaced, like any other.
      *
      * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
      * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
@@ -126,7 +126,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -150,7 +150,7 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * Arguments must be ints of 64 bits; anything else fails with InvalidArgumentException.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -171,8 +171,8 @@ public class Primitives {
      * it along, and have the resource reject lower tokens.
      *
      * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
-     * before the release, the lock stays closed for this many seconds. A client that was cut off has that
-     * time to notice.
+     * before the release, the lock stays closed for this many seconds. A partitioned client has that time
+     * to notice.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>delay</code>
      * (Duration), <code>read</code> (ReadLevel)
@@ -196,9 +196,9 @@ public class Primitives {
      * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
      * value that is unset reads as nothing.
      *
-     * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
-     * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
-     * the value. It can be set anew and unset like any other.
+     * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
+     * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
+     * return it in place of the value. It can be set again and unset like any other.
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
      * time: a value never expires early, but may be seen a little longer. Setting it again without
@@ -206,7 +206,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -230,9 +230,9 @@ public class Primitives {
      * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
      * value that is unset reads as nothing.
      *
-     * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
-     * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
-     * the value. It can be set anew and unset like any other.
+     * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
+     * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
+     * return it in place of the value. It can be set again and unset like any other.
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
      * time: a value never expires early, but may be seen a little longer. Setting it again without
@@ -240,7 +240,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -260,7 +260,7 @@ public class Primitives {
      *
      * <p>Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1"
      * differ. Anything else fails with InvalidArgumentException, or TooLargeException, before it is sent.
-     * Other clients may store bytes that are no element. Listings and watches give a
+     * Other clients may store bytes that are not a valid element. Listings and watches return a
      * <code>UnreadableException</code> in their place, which <code>remove</code> accepts.
      *
      * <p>A set has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
@@ -277,7 +277,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -308,13 +308,13 @@ public class Primitives {
      * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
      * is delivered at most once.
      *
-     * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
-     * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
-     * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
-     * element.
+     * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
+     * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
+     * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
+     * and return it in place of the element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
@@ -344,13 +344,13 @@ public class Primitives {
      * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
      * is delivered at most once.
      *
-     * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
-     * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
-     * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
-     * element.
+     * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
+     * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
+     * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
+     * and return it in place of the element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
@@ -371,7 +371,7 @@ public class Primitives {
      * came.
      *
      * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
-     * their receivers reject lower ones: only that stops a former leader that does not know yet that it
+     * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
      * was replaced.
      *
      * <p>A client may campaign several times at once; each is a candidate of its own.
@@ -395,7 +395,7 @@ public class Primitives {
      * came.
      *
      * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
-     * their receivers reject lower ones: only that stops a former leader that does not know yet that it
+     * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
      * was replaced.
      *
      * <p>A client may campaign several times at once; each is a candidate of its own.
@@ -423,7 +423,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -447,7 +447,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -466,9 +466,9 @@ public class Primitives {
      * Tasks for workers. Each task is given to one worker at a time, until one completes it.
      *
      * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
-     * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
-     * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
-     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+     * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
+     * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
+     * it may run twice if a worker is lost before the cluster knows that the task is done.
      * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
      * reject lower tokens for the same task there.
      *
@@ -477,17 +477,17 @@ public class Primitives {
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
-     * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+     * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
      * write creates the queue, even if it is a worker's.
      *
-     * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+     * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
      * and its <code>reason</code> says so.
      *
      * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
-     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
-     * default is the handle's level.
+     * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+     * the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
@@ -507,9 +507,9 @@ public class Primitives {
      * Tasks for workers. Each task is given to one worker at a time, until one completes it.
      *
      * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
-     * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
-     * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
-     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+     * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
+     * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
+     * it may run twice if a worker is lost before the cluster knows that the task is done.
      * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
      * reject lower tokens for the same task there.
      *
@@ -518,17 +518,17 @@ public class Primitives {
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
-     * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+     * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
      * write creates the queue, even if it is a worker's.
      *
-     * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+     * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
      * and its <code>reason</code> says so.
      *
      * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
-     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
-     * default is the handle's level.
+     * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+     * the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
@@ -549,7 +549,7 @@ public class Primitives {
      *
      * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
      * one. Another handle must give the same number or none. <code>resize</code> changes the number
-     * later. Handles may then give the first number, the present one or none.
+     * later. Handles may then give the first number, the current one or none.
      *
      * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
      * task may hold several grants, and only the grant itself releases its permits.
@@ -570,9 +570,9 @@ public class Primitives {
     /**
      * A lock for many readers or one writer at a time, among all clients of the cluster.
      *
-     * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all former holders.
-     * Send it along with each write, and have the resource reject lower tokens than that of the last
-     * writer.
+     * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all previous
+     * holders. Send it along with each write, and have the resource reject lower tokens than that of the
+     * last writer.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -608,7 +608,7 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * Numbers must be ints of 64 bits; anything else fails with InvalidArgumentException.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -638,12 +638,12 @@ public class Primitives {
      * Calls about one key are linearizable. A call about several keys is atomic within a partition at
      * most.
      *
-     * <p>Other clients may store bytes that are no value. Listings and watches give a
+     * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
      * <code>UnreadableException</code> in their place.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -674,12 +674,12 @@ public class Primitives {
      * Calls about one key are linearizable. A call about several keys is atomic within a partition at
      * most.
      *
-     * <p>Other clients may store bytes that are no value. Listings and watches give a
+     * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
      * <code>UnreadableException</code> in their place.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -747,15 +747,15 @@ public class Primitives {
 
     /**
      * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
-     * order (strs by code point). It has all that <code>DistributedMap</code> has, and finds neighbours,
-     * ranges and both ends.
+     * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
+     * neighbours, ranges and both ends.
      *
-     * <p>A sorted map has one partition by default, so that each call sees and changes all entries at one
-     * moment: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
+     * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
+     * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
      * same for ten entries and for a million. In return, one Raft group carries the whole load. With
      * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
-     * groups by their hash. Calls about one key then scale as in a map, but whatever concerns the order
-     * asks all partitions, each at its own moment.
+     * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
+     * order asks each partition separately, and is not atomic.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -775,15 +775,15 @@ public class Primitives {
 
     /**
      * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
-     * order (strs by code point). It has all that <code>DistributedMap</code> has, and finds neighbours,
-     * ranges and both ends.
+     * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
+     * neighbours, ranges and both ends.
      *
-     * <p>A sorted map has one partition by default, so that each call sees and changes all entries at one
-     * moment: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
+     * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
+     * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
      * same for ten entries and for a million. In return, one Raft group carries the whole load. With
      * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
-     * groups by their hash. Calls about one key then scale as in a map, but whatever concerns the order
-     * asks all partitions, each at its own moment.
+     * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
+     * order asks each partition separately, and is not atomic.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -803,11 +803,11 @@ public class Primitives {
 
     /**
      * A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-     * point). It has all that <code>DistributedSet</code> has, and finds neighbours, ranges and both
+     * point). It has all methods of <code>DistributedSet</code>, and finds neighbours, ranges and both
      * ends.
      *
-     * <p>Like a sorted map, it has one partition by default, so that each call sees and changes all
-     * elements at one moment. With <code>partitions</code> (1 to 1,024), given when the set is created,
+     * <p>Like a sorted map, it has one partition by default, so that each call sees and changes one
+     * consistent state. With <code>partitions</code> (1 to 1,024), given when the set is created,
      * elements are spread over many groups; see <code>DistributedSortedMap</code>.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
@@ -826,7 +826,7 @@ public class Primitives {
     }
 
     /**
-     * A count that clients count down, while others wait until it is 0: "go on when all five have
+     * A count that clients count down, while others wait until it is 0: "continue when all five have
      * started".
      *
      * <p><code>count</code> is the first count if this call creates the latch; without it that is 1.
@@ -847,12 +847,12 @@ public class Primitives {
     }
 
     /**
-     * A place where a number of parties wait for each other. Any call is a party, also several of one
-     * client.
+     * A barrier at which a fixed number of parties wait for each other. Each call is a party, even if
+     * several come from one client.
      *
      * <p><code>await</code> returns once <code>parties</code> calls wait, and the next ones wait for each
      * other again. <code>enter</code> and <code>leave</code> are for work in rounds: all begin together,
-     * and all have finished before any goes on.
+     * and all have finished before any continues.
      *
      * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
      * Another handle must give the same number or none.
@@ -877,7 +877,7 @@ public class Primitives {
 
     /**
      * Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
-     * generator is deleted, the next one of its name goes on behind them.
+     * generator is deleted, the next one of its name continues after them.
      *
      * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
      * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
@@ -900,18 +900,18 @@ public class Primitives {
      * Entries in the order of their appends, which all clients can read, and read again.
      *
      * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
-     * <code>tail</code> goes on with each new entry. <code>consume</code> does so for a named consumer,
+     * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
      * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
-     * goes on where it stopped.
+     * resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
      * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
      * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
-     * many, and can then go on.
+     * many, and can then continue.
      *
      * <p>Values are like a map's. Every call waits for the cluster and fails with
-     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
-     * default is the handle's level.
+     * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+     * the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -930,18 +930,18 @@ public class Primitives {
      * Entries in the order of their appends, which all clients can read, and read again.
      *
      * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
-     * <code>tail</code> goes on with each new entry. <code>consume</code> does so for a named consumer,
+     * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
      * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
-     * goes on where it stopped.
+     * resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
      * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
      * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
-     * many, and can then go on.
+     * many, and can then continue.
      *
      * <p>Values are like a map's. Every call waits for the cluster and fails with
-     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
-     * default is the handle's level.
+     * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
+     * the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -968,7 +968,7 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a command takes effect exactly once, however often the client has to send it.
      * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
-     * how fresh the answer to a query must be; the default is the handle's level.
+     * the consistency level of a query; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>kind</code>
      * (String), <code>read</code> (ReadLevel)
@@ -997,7 +997,7 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a command takes effect exactly once, however often the client has to send it.
      * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
-     * how fresh the answer to a query must be; the default is the handle's level.
+     * the consistency level of a query; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>kind</code>
      * (String), <code>read</code> (ReadLevel)
@@ -1031,7 +1031,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -1063,7 +1063,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -1088,7 +1088,7 @@ public class Primitives {
      * revision.
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
-     * by itself with <code>keepHistory</code>. Without either, the history grows with every change.
+     * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
      * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
      * names that one. So does a revision from before the key space was created, such as one of a deleted
      * key space of the same name.
@@ -1098,7 +1098,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -1124,7 +1124,7 @@ public class Primitives {
      * revision.
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
-     * by itself with <code>keepHistory</code>. Without either, the history grows with every change.
+     * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
      * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
      * names that one. So does a revision from before the key space was created, such as one of a deleted
      * key space of the same name.
@@ -1134,7 +1134,7 @@ public class Primitives {
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
-     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -1156,16 +1156,16 @@ public class Primitives {
      *
      * <p>Nodes that serve etcd's API use the key space of a namespace that is called <code>etcd</code>,
      * as by default here. Its revisions are etcd's: the first change has revision 2, and each call that
-     * changes something adds 1. Texts that are given as keys and values stand for their UTF-8.
+     * changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
      *
      * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
      * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
-     * created again, the revisions go on 1,000,000,000 higher.
+     * created again, the revisions continue 1,000,000,000 higher.
      *
-     * <p>Programs that need no etcd have more from <code>DistributedKv</code>. Every call waits for the
-     * cluster and fails with <code>QuorateError</code> if that fails. While the session lives, a write
-     * takes effect exactly once. <code>read</code> sets how fresh an answer must be; the default is the
-     * handle's level.
+     * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
+     * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the
+     * session lives, a write takes effect exactly once. <code>read</code> sets the consistency level of a
+     * read; the default is the handle's.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -1184,7 +1184,7 @@ public class Primitives {
      *
      * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
      * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
-     * answer are tried until the caller's time limit.
+     * answer are tried until the caller's timeout.
      *
      * @param options <code>timeout</code>
      */
@@ -1276,7 +1276,7 @@ public class Primitives {
          *
          * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
          * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
-         * answer are tried until the caller's time limit.
+         * answer are tried until the caller's timeout.
          *
          * @param options <code>timeout</code>
          */
@@ -1329,7 +1329,7 @@ public class Primitives {
          *
          * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
          * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
-         * answer are tried until the caller's time limit.
+         * answer are tried until the caller's timeout.
          *
          * @param options <code>timeout</code>
          */

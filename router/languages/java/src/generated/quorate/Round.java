@@ -36,7 +36,7 @@ public final class Round extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -70,7 +70,7 @@ public final class Round extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -107,7 +107,7 @@ public final class Round extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */

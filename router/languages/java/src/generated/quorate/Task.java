@@ -41,15 +41,15 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * What the task was submitted with.
+     * The value that was submitted.
      */
     public long priority() {
         return fields.decode(in -> in.one(6, Codec.INT));
     }
 
     /**
-     * What the task was submitted with; a <code>UnreadableException</code> if another client sent bytes
-     * that are no value.
+     * The value that was submitted; a <code>UnreadableException</code> if another client sent bytes that
+     * are not a valid value.
      */
     public V value() {
         return fields.decode(in -> in.one(7, v));
@@ -76,7 +76,7 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+     * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
      * have the task any more.
      *
      * @param limit Infinite: never.
@@ -90,7 +90,7 @@ public final class Task<V> extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -132,7 +132,7 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+         * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
          * have the task any more.
          *
          * @param limit Infinite: never.
@@ -146,7 +146,7 @@ public final class Task<V> extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -196,7 +196,7 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+         * Sets a new timeout, in seconds from now; nothing: no timeout. Returns false if the worker does not
          * have the task any more.
          *
          * @param limit Infinite: never.
@@ -214,7 +214,7 @@ public final class Task<V> extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */

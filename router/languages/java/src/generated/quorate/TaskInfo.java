@@ -4,7 +4,7 @@ package quorate;
 /**
  * A task in a work queue, as listings show it.
  *
- * @param value A <code>UnreadableException</code> if the bytes are no value.
+ * @param value A <code>UnreadableException</code> if the bytes are not a valid value.
  *
  * @param attempts How often a worker got it.
  *

@@ -42,7 +42,7 @@ public final class Term extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -75,7 +75,7 @@ public final class Term extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -112,7 +112,7 @@ public final class Term extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */

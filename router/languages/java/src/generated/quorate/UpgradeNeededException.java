@@ -2,8 +2,8 @@
 package quorate;
 
 /**
- * The cluster cannot do this yet: its level is too low, or a node lacks the state machine. The text
- * says what to do. The call took no effect.
+ * The cluster cannot do this yet: its feature level is too low, or a node lacks the state machine.
+ * The text says what to do. The call took no effect.
  */
 public class UpgradeNeededException extends QuorateException {
     private static final long serialVersionUID = 1;

@@ -8,7 +8,7 @@ package quorate;
  *
  * @param submitted All tasks since the queue was created.
  *
- * @param completed Those of them that a worker completed.
+ * @param completed The number of those that a worker completed.
  */
 public record WorkStats(
     long ready,

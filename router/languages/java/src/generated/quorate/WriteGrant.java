@@ -27,7 +27,7 @@ public final class WriteGrant extends Held {
      * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
      * Returns false if it was already lost or released.
      *
-     * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+     * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -38,7 +38,7 @@ public final class WriteGrant extends Held {
     /**
      * Releases it and waits for the cluster. Returns false if it was already lost or released.
      *
-     * <p>If the call is cancelled, the release goes on in the background.
+     * <p>If the call is cancelled, the release continues in the background.
      *
      * @param options <code>timeout</code>
      */
@@ -63,7 +63,7 @@ public final class WriteGrant extends Held {
          * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
          * Returns false if it was already lost or released.
          *
-         * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+         * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -74,7 +74,7 @@ public final class WriteGrant extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -100,7 +100,7 @@ public final class WriteGrant extends Held {
          * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
          * Returns false if it was already lost or released.
          *
-         * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+         * <p>The token stays the same. If the call is cancelled, the downgrade continues in the background.
          *
          * @param options <code>timeout</code>
          */
@@ -113,7 +113,7 @@ public final class WriteGrant extends Held {
         /**
          * Releases it and waits for the cluster. Returns false if it was already lost or released.
          *
-         * <p>If the call is cancelled, the release goes on in the background.
+         * <p>If the call is cancelled, the release continues in the background.
          *
          * @param options <code>timeout</code>
          */
