@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from random import Random
 from typing import Final
@@ -12,54 +11,40 @@ import trio
 from quorate.bench.verify.streams.boots import STOP_MS, Boot, Record, SimPlatform, config_of
 from quorate.bench.verify.streams.internet import Host, Internet
 from quorate.bench.verify.streams.schedule import TrioHeap
-from quorate.bench.verify.world.clock import Clock, Seed, Trace
-from quorate.bench.verify.world.disk import Disk, SimBatch
+from quorate.bench.verify.world.clock import Seed, Trace
 from quorate.bench.verify.world.network import Weather
 from quorate.bench.verify.world.nodes import Ledgers
-from quorate.bench.verify.world.target import QUICK_SYNC_MS, Details, Pairs
+from quorate.bench.verify.world.target import Pairs, Target
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Config
 from quorate.shards.replica.interfaces.settings import EngineSettings
 
 
-class StreamCluster:
-    """Nodes with their disks and clocks, and their processes. Faults act on them, see
-    :class:`~quorate.bench.verify.world.target.Target`."""
+class StreamCluster(Target):
+    """Nodes that run as trio tasks. They share one event loop, so no fault can freeze or enter one alone."""
 
     def __init__(
         self, heap: TrioHeap, trace: Trace, seed: Seed, internet: Internet, *, nodes: int, groups: int,
         replicas: int,
     ) -> None:
-        self.heap: Final = heap
-        self.trace: Final = trace
-        self.seed: Final = seed
+        super().__init__(heap, trace, seed, nodes, start_ms=100_000)
         self.internet: Final = internet
-        self.nodes: Final = [NodeId(number) for number in range(1, nodes + 1)]
-        self.disks: Final = {node: Disk() for node in self.nodes}
-        self.clocks: Final = {node: Clock(heap, start_ms=node * 100_000) for node in self.nodes}
         self.ledgers: Final = Ledgers(self.disks)
-        self.up: Final[dict[NodeId, Boot]] = {}
+        self.up: dict[NodeId, Boot] = {}
         self.hosts: Final[dict[NodeId, Host]] = {}
         self.nursery: trio.Nursery | None = None
         """The nursery in which nodes run."""
         self.restarts_failed = False
         """Whether a node that stops by itself is restarted at once."""
-        self.client_disturbed: Callable[[Details], None] = lambda details: None
-        self.boots = 0
         self._groups: Final = groups
         self._replicas: Final = replicas
         self._settings: Final = _settings(seed.stream("settings"))
         self._records: Final = {
             node: Record(seed.stream(f"store/{node}").randbytes(16)) for node in self.nodes
         }
-        self._sync_ms: Final = dict.fromkeys(self.nodes, QUICK_SYNC_MS)
-        self._losses: Final = seed.stream("losses")
 
     # --- Boots ----------------------------------------------------------------------------------------
-
-    def is_up(self, node: NodeId) -> bool:
-        return node in self.up
 
     def restart(self, node: NodeId) -> None:
         if self.nursery is None:
@@ -69,14 +54,14 @@ class StreamCluster:
         name = f"n{node}"
         self.hosts[node] = self.internet.host(name)
         platform = SimPlatform(
-            self.heap,
+            self.internet.heap,
             host=self.hosts[node],
             disk=self.disks[node],
             record=self._records[node],
             clock=self.clocks[node],
             random=self.seed.stream(f"boot/{node}/{self.boots}"),
-            wrote=partial(self._wrote, node),
-            sync_ms=self._sync_ms[node],
+            wrote=lambda batch: self.ledgers.wrote(self.disks[node].live, batch),
+            sync_ms=self.sync_ms[node],
         )
         config = config_of(
             node, len(self.nodes), groups=self._groups, replicas=self._replicas, engine=self._settings
@@ -125,10 +110,7 @@ class StreamCluster:
         if boot.failure is not None and self.restarts_failed:
             self.restart(node)
 
-    # --- Faults: bench.world.target.Target --------------------------------------------------------------
-
-    def say(self, what: str) -> None:
-        self.trace("fault", what)
+    # --- Faults ---------------------------------------------------------------------------------------
 
     def block(self, pairs: Pairs) -> None:
         """Blocks the directions. Connections break only if one of their ends gives up."""
@@ -144,64 +126,12 @@ class StreamCluster:
         self.internet.weather = weather
 
     def set_sync_delay(self, node: NodeId, delay_ms: tuple[int, int]) -> None:
-        self._sync_ms[node] = delay_ms
+        self.sync_ms[node] = delay_ms
         boot = self.up.get(node)
         if boot is not None and boot.platform.syncer is not None:
             boot.platform.syncer.delay_ms = delay_ms
 
-    def set_refusing(self, node: NodeId, refusing: bool) -> None:
-        self.disks[node].refusing = refusing
-
-    def fail_next_sync(self, node: NodeId) -> None:
-        self.disks[node].sync_fails = True
-
-    def set_clock_rate(self, node: NodeId, rate_ppm: int) -> None:
-        self.clocks[node].set_rate(rate_ppm)
-
-    def set_sync_stalled(self, node: NodeId, stalled: bool) -> None:
-        self.disks[node].set_stalled(stalled)
-
-    def set_damaged(self, node: NodeId, damaged: bool) -> None:
-        self.disks[node].damaged = damaged
-
-    def change(self, kind: str, pick: int) -> None:
-        """Does nothing: nodes, groups and slots stay."""
-
-    def disturb_client(self, details: Details) -> None:
-        self.client_disturbed(details)
-
-    def is_frozen(self, node: NodeId) -> bool:
-        """Always false: all processes share one event loop, so none can be frozen alone."""
-        return False
-
-    def set_frozen(self, node: NodeId, frozen: bool) -> None:
-        raise InvariantViolation("processes on one loop do not stand still one by one")
-
-    def jump_clock(self, node: NodeId, jump_ms: int) -> None:
-        raise InvariantViolation("leases rest on clocks that do not jump")
-
-    def arm(self, node: NodeId, point: str, hits: int) -> None:
-        raise InvariantViolation("this tier has no failpoints inside processes")
-
-    def disarm(self, node: NodeId) -> None:
-        raise InvariantViolation("this tier has no failpoints inside processes")
-
-    def transfer(self, pick: int, to: NodeId) -> NodeId | None:
-        raise InvariantViolation("only a node that stops hands its leaderships over")
-
-    def burst(self, clients: int, length_ms: int) -> None:
-        raise InvariantViolation("clients come one by one")
-
-    # --- What is checked ------------------------------------------------------------------------------
-
-    def _wrote(self, node: NodeId, batch: SimBatch) -> None:
-        live = self.disks[node].live
-        for group, entries, _ in batch.appends:
-            if entries:
-                self.ledgers.of(group).wrote(live.log(group), entries)
-        for group, index, _ in batch.applies:
-            rows = live.state(group, live.replicas[group].epoch)
-            self.ledgers.of(group).flushed(index, rows.sum)
+    # --- Checks after healing -------------------------------------------------------------------------
 
     def is_serving(self) -> bool:
         """Whether every node is up and has logged that it serves."""

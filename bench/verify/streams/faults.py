@@ -3,14 +3,13 @@ and faults of connections."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
 from typing import Final
 
 from quorate.bench.verify.streams.cluster import StreamCluster
 from quorate.bench.verify.world.faults import KINDS as OF_THE_WORLD
-from quorate.bench.verify.world.faults import Course, Kind, Nodes
-from quorate.bench.verify.world.target import Details, Target
+from quorate.bench.verify.world.faults import Course, Kind, Nodes, one_node, one_pick
+from quorate.bench.verify.world.target import Details
 
 _INSIDE: Final = frozenset({
     "freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst",
@@ -20,16 +19,8 @@ _INSIDE: Final = frozenset({
 the assumptions of leases."""
 
 
-def _any(random: Random, nodes: Nodes) -> Details:
-    return {"pick": random.randrange(1000)}
-
-
 def _silence(random: Random, nodes: Nodes) -> Details:
     return {"pick": random.randrange(1000), "tells": random.random() < 0.5}
-
-
-def _node(random: Random, nodes: Nodes) -> Details:
-    return {"node": random.choice(nodes)}
 
 
 def _reset(cluster: StreamCluster, details: Details) -> Course:
@@ -61,27 +52,15 @@ def _stop(cluster: StreamCluster, details: Details) -> Course:
         return
     cluster.stop(node)
     yield None
-    if not cluster.is_up(node):
-        cluster.restart(node)
+    cluster.ensure_up(node)
 
 
-_Course = Callable[[StreamCluster, Details], Course]
-_OWN: Final[dict[str, tuple[Callable[[Random, Nodes], Details], _Course]]] = {
-    "reset": (_any, _reset), "silence": (_silence, _lose), "refuse_dials": (_node, _refuse_dials),
-    "stop": (_node, _stop),
+DEFINITIONS: Final = {
+    **{name: kind for name, kind in OF_THE_WORLD.items() if name not in _INSIDE},
+    "reset": Kind(one_pick, _reset),
+    "silence": Kind(_silence, _lose),
+    "refuse_dials": Kind(one_node, _refuse_dials),
+    "stop": Kind(one_node, _stop),
 }
-_TAKEN: Final = {name: kind for name, kind in OF_THE_WORLD.items() if name not in _INSIDE}
-KINDS: Final = (*_TAKEN, *_OWN)
-"""All kinds of faults, by name; drawn by default."""
-
-
-def kinds_for(cluster: StreamCluster) -> dict[str, Kind]:
-    """The definition of each kind for a cluster."""
-    found = dict(_TAKEN)
-    for name, (draw, course) in _OWN.items():
-        found[name] = Kind(draw, _on(cluster, course))
-    return found
-
-
-def _on(cluster: StreamCluster, course: _Course) -> Callable[[Target, Details], Course]:
-    return lambda _, details: course(cluster, details)
+KINDS: Final = tuple(DEFINITIONS)
+"""The names of all kinds of faults; drawn by default."""

@@ -18,7 +18,7 @@ import trio
 
 from quorate.bench.verify.streams.poller import SimPoller
 from quorate.bench.verify.streams.schedule import TrioHeap
-from quorate.bench.verify.streams.sockets import Shape, SimSocket, SimStream
+from quorate.bench.verify.streams.sockets import Route, Shape, SimSocket, SimStream
 from quorate.bench.verify.world.clock import Trace
 from quorate.bench.verify.world.network import Weather
 
@@ -29,38 +29,6 @@ SYN_AGAIN_MS: Final = 250
 _PER_MILLE: Final = 1000
 _FIRST_DESCRIPTOR: Final = 1 << 24
 """Above all real ones: clients ask the system about the progress of an upload by its descriptor."""
-
-
-class SimRoute:
-    def __init__(self, internet: Internet, source: str, target: str) -> None:
-        self._internet: Final = internet
-        self.source: Final = source
-        self.target: Final = target
-        self._cuts = 0
-
-    @property
-    def is_cut(self) -> bool:
-        return self._cuts > 0
-
-    @property
-    def is_silent(self) -> bool:
-        return self._internet.is_silent(self.source)
-
-    def cut(self, by: int) -> None:
-        """Adds a cut (1) or removes one (-1)."""
-        self._cuts += by
-
-    def delay_ms(self) -> int:
-        return self._internet.delay_ms()
-
-    def at(self, delay_ms: int, action: Callable[[], None]) -> None:
-        self._internet.heap.after(delay_ms, action)
-
-    def now_ms(self) -> int:
-        return self._internet.heap.now_ms
-
-    def note(self, what: str) -> None:
-        self._internet.trace("net", what)
 
 
 class SimListener(trio.abc.Listener[SimStream]):
@@ -165,7 +133,7 @@ class Internet:
         self.trace: Final = trace
         self.weather = Weather()
         self.random: Final = random
-        self._routes: Final[dict[tuple[str, str], SimRoute]] = {}
+        self._routes: Final[dict[tuple[str, str], Route]] = {}
         self._hosts: Final[dict[str, Host]] = {}
         self._silent: Final[set[str]] = set()
         """Names of dead hosts: connecting to them gets no answer at all."""
@@ -185,10 +153,6 @@ class Internet:
         if silently:
             self._silent.add(host.name)
 
-    def is_silent(self, name: str) -> bool:
-        """Whether the host of that name is dead."""
-        return name in self._silent
-
     def delay_ms(self) -> int:
         """The delay of a packet, including retransmissions."""
         weather = self.weather
@@ -197,19 +161,19 @@ class Internet:
             delay += RESEND_MS
         return delay
 
-    # --- What goes wrong ------------------------------------------------------------------------------
+    # --- Faults ---------------------------------------------------------------------------------------
 
     def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
         """Blocks the way from the first to the second host of each pair, until as many calls of
         :meth:`open`."""
         for source, target in pairs:
-            self.route(source, target).cut(1)
+            self.route(source, target).cuts += 1
 
     def open(self, pairs: Iterable[tuple[str, str]]) -> None:
         """Undoes one :meth:`cut`. Held-back data arrives after a while."""
         for source, target in pairs:
             route = self.route(source, target)
-            route.cut(-1)
+            route.cuts -= 1
             for pair in self._open_pairs():
                 for socket in pair:
                     if socket.route is route:
@@ -258,11 +222,13 @@ class Internet:
         self._pairs[:] = [pair for pair in self._pairs if any(end.is_alive for end in pair)]
         return self._pairs
 
-    def route(self, source: str, target: str) -> SimRoute:
+    def route(self, source: str, target: str) -> Route:
         """The route from one name to another."""
         found = self._routes.get((source, target))
         if found is None:
-            found = self._routes[source, target] = SimRoute(self, source, target)
+            found = self._routes[source, target] = Route(
+                source, target, self.heap, self.trace, delay_ms=self.delay_ms, silent=self._silent
+            )
         return found
 
     # --- Connections ----------------------------------------------------------------------------------
@@ -316,11 +282,11 @@ class Internet:
         self._pairs.append((near, far))
         return near, far
 
-    async def _cross(self, route: SimRoute, name: str) -> None:
+    async def _cross(self, route: Route, name: str) -> None:
         """Waits until a packet has reached a name; resends it while nothing answers."""
         wait_ms = route.delay_ms()
         while True:
             await trio.sleep(wait_ms / 1000)
-            if not route.is_cut and name not in self._silent:
+            if not route.cuts and name not in self._silent:
                 return
             wait_ms = SYN_AGAIN_MS

@@ -15,7 +15,7 @@ from quorate.bench.verify.checker.record import Recorder
 from quorate.bench.verify.streams.boots import WHO
 from quorate.bench.verify.streams.clients import ClientProcess, StreamRuntime
 from quorate.bench.verify.streams.cluster import StreamCluster
-from quorate.bench.verify.streams.faults import KINDS, kinds_for
+from quorate.bench.verify.streams.faults import DEFINITIONS, KINDS
 from quorate.bench.verify.streams.internet import Internet
 from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
 from quorate.bench.verify.workloads.histories import HistoryViolation
@@ -27,7 +27,6 @@ from quorate.bench.verify.world.outcomes import search
 from quorate.bench.verify.world.setting import make_workload
 from quorate.bench.verify.world.target import Details
 from quorate.primitives.errors import InvariantViolation, Unavailable
-from quorate.primitives.wire.ids import NodeId
 from quorate.router.client.client import Client
 from quorate.router.client.openers import Openers
 
@@ -76,13 +75,12 @@ class World:
         self._closing = False
         self._nursery: trio.Nursery | None = None
         self._timeout_ms: Final = self.seed.stream("timeout").choice(setting.sessions_ms)
-        kinds = kinds_for(self.cluster)
         if plan is None:
             plan = draw_plan(
-                self.seed.stream("plan"), self.cluster.nodes, setting.faults, setting.fault_ms, kinds
+                self.seed.stream("plan"), self.cluster.nodes, setting.faults, setting.fault_ms, DEFINITIONS
             )
-        self.nemesis: Final = Nemesis(self.heap, self.cluster, plan, kinds)
-        self.cluster.client_disturbed = self._disturb_client
+        self.nemesis: Final = Nemesis(self.heap, self.cluster, plan, DEFINITIONS)
+        self.cluster.disturb_client = self._disturb_client
         self.ended_ms = 0
 
     def run(self) -> None:
@@ -122,14 +120,10 @@ class World:
     def _begin(self) -> None:
         random = self.seed.stream("start")
         for node in self.cluster.nodes:
-            self.heap.at(random.randint(0, 300), partial(self._start_node, node))
+            self.heap.at(random.randint(0, 300), partial(self.cluster.ensure_up, node))
         for _ in range(self.setting.clients):
             self.heap.at(random.randint(0, 1000), self._start_client)
         self.nemesis.start()
-
-    def _start_node(self, node: NodeId) -> None:
-        if not self.cluster.is_up(node):
-            self.cluster.restart(node)
 
     def _heal(self) -> None:
         self.trace("world", "everything is healed")
@@ -154,7 +148,7 @@ class World:
                 self._give_up(what)
             # A node that was asked to stop before the healing may end after it.
             for node in self.cluster.nodes:
-                self._start_node(node)
+                self.cluster.ensure_up(node)
             await self._moment()
         self.trace("world", what)
 

@@ -11,15 +11,18 @@ from __future__ import annotations
 import errno
 import os
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
+from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from random import Random
 from socket import IPPROTO_TCP, SO_KEEPALIVE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 import trio
 from xxhash import xxh3_64_intdigest
+
+from quorate.bench.verify.world.clock import Heap, Trace
 
 SPURIOUS: Final = 50
 """One in so many waits for a socket ends without a reason."""
@@ -51,40 +54,24 @@ class Shape(NamedTuple):
         return cls(room, grain)
 
 
-class Route(Protocol):
+@dataclass(slots=True, eq=False)
+class Route:
     """The route from one host to another."""
 
-    @property
-    def source(self) -> str:
-        """The name of the sending host."""
-
-    @property
-    def target(self) -> str:
-        """The name of the receiving host."""
-
-    @property
-    def is_cut(self) -> bool:
-        """Whether the route is blocked."""
-
-    @property
-    def is_silent(self) -> bool:
-        """Whether the sending host is dead."""
-
-    def delay_ms(self) -> int:
-        """The delay of the next packet."""
-
-    def at(self, delay_ms: int, action: Callable[[], None]) -> None:
-        """Runs an action after ``delay_ms``."""
-
-    def now_ms(self) -> int:
-        """The present time."""
-
-    def note(self, what: str) -> None:
-        """Adds a line to the trace."""
+    source: str
+    target: str
+    heap: Heap
+    trace: Trace
+    delay_ms: Callable[[], int]
+    """Draws the delay of the next packet."""
+    silent: Container[str]
+    """The names of dead hosts."""
+    cuts: int = 0
+    """How many faults block the route."""
 
 
 class SimSocket:
-    """One end of a connection: a :class:`~quorate.router.links.network.Socket`. Made by :func:`connected`."""
+    """One end of a connection: a :class:`~quorate.router.links.network.Socket`."""
 
     def __init__(
         self, host: str, port: int, route: Route, shape: Shape, random: Random, name: str,
@@ -270,7 +257,7 @@ class SimSocket:
         """Resets the connection if keepalives are on and the other end does not answer."""
         if (self.other._lost or self.other._vanished) and self._options.get((SOL_SOCKET, SO_KEEPALIVE)):
             idle_s, interval_s, count = (self._options.get((IPPROTO_TCP, one), 7200) for one in _KEEPALIVES)
-            self.route.at((idle_s + interval_s * count) * 1000, partial(self.reset, errno.ETIMEDOUT))
+            self.route.heap.after((idle_s + interval_s * count) * 1000, partial(self.reset, errno.ETIMEDOUT))
 
     def reset(self, error: int = errno.ECONNRESET) -> None:
         """Breaks the connection at this end."""
@@ -282,7 +269,7 @@ class SimSocket:
 
     def advance(self) -> None:
         """Delivers the data that is due, unless the route is cut."""
-        while self._under_way and not self.route.is_cut and self._under_way[0][0] <= self.route.now_ms():
+        while self._under_way and not self.route.cuts and self._under_way[0][0] <= self.route.heap.now_ms:
             _, kind, data = self._under_way.popleft()
             self.other._arrive(kind, data)
 
@@ -290,18 +277,18 @@ class SimSocket:
         if self._lost:
             return
         route = self.route
-        due = route.now_ms() + route.delay_ms()
+        due = route.heap.now_ms + route.delay_ms()
         if self._under_way:
             due = max(due, self._under_way[-1][0])
         self._under_way.append((due, kind, data))
-        route.at(due - route.now_ms(), self.advance)
+        route.heap.at(due, self.advance)
 
     def _arrive(self, kind: Kind, data: bytes) -> None:
         if self.descriptor < 0 or self._error is not None:
-            if kind is Kind.DATA and not self.route.is_silent:
+            if kind is Kind.DATA and self.route.source not in self.route.silent:
                 self._send(Kind.RESET)
         elif kind is Kind.RESET:
-            self.route.note(f"{self.name} is reset")
+            self.route.trace("net", f"{self.name} is reset")
             self.reset()
         elif kind is Kind.FIN:
             self._ended = True
@@ -309,7 +296,7 @@ class SimSocket:
         elif self._shut:
             self._send(Kind.RESET)
         else:
-            self.route.note(f"{self.name} gets {len(data)} bytes, {xxh3_64_intdigest(data):016x}")
+            self.route.trace("net", f"{self.name} gets {len(data)} bytes, {xxh3_64_intdigest(data):016x}")
             self._arrived += data
             self._wake()
 

@@ -15,16 +15,6 @@ from quorate.bench.verify.workloads.runtime import TimeLimit
 T = TypeVar("T")
 
 
-async def together(calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
-    """Makes the calls concurrently; returns when all have ended, or raises the first error."""
-    try:
-        async with trio.open_nursery() as nursery:
-            for call in calls:
-                nursery.start_soon(call)
-    except ExceptionGroup as group:
-        raise group.exceptions[0] from None
-
-
 class TrioRuntime:
     """See :class:`~quorate.bench.verify.workloads.runtime.Runtime`. All callers must be in one process, whose
     monotonic clock is their common time. Without ``has_limits`` calls take as long as they need."""
@@ -47,4 +37,9 @@ class TrioRuntime:
         raise TimeLimit
 
     async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
-        await together(calls)
+        try:
+            async with trio.open_nursery() as nursery:
+                for call in calls:
+                    nursery.start_soon(call)
+        except ExceptionGroup as group:
+            raise group.exceptions[0] from None

@@ -9,11 +9,9 @@ from random import Random
 from typing import Final
 
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
-from quorate.bench.verify.world.failpoints import Failpoints
 from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.nodes import Ledgers, SimNode
 from quorate.bench.verify.world.operator import Operator
-from quorate.bench.verify.world.target import Details
 from quorate.bench.verify.world.wires import Listener
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.levels import LEVEL
@@ -35,8 +33,6 @@ from quorate.shards.replica.system.state import ClusterState
 
 START_MS: Final = 100_000
 """By how much the clock of each node is ahead of that of the one before."""
-
-Watcher = Callable[[NodeId], None]
 
 
 class Cluster(Hosts[bytes, SimNode]):
@@ -62,12 +58,7 @@ class Cluster(Hosts[bytes, SimNode]):
         """Snapshots installed by processes that have ended."""
         self.restarts_failed = False
         """Whether a node that stops by itself is restarted at once: after healing it is."""
-        self.started: Watcher = lambda node: None
-        self.stopped: Watcher = lambda node: None
-        self.retired: Watcher = lambda node: None
-        self.client_disturbed: Callable[[Details], None] = lambda details: None
-        self.burst_began: Callable[[int, int], None] = lambda clients, length_ms: None
-        self.failpoints: Final = Failpoints()
+        self.retired: Callable[[NodeId], None] = lambda node: None
         self.operator: Final = Operator(heap, self, seed.stream("operator"))
         self.addresses: Final = {node.client_address: node.id for node in self.founding.nodes}
         """By client address. A node that joins is added when it starts."""
@@ -98,7 +89,7 @@ class Cluster(Hosts[bytes, SimNode]):
         started.start(partial(self._enter, node))
 
     def _enter(self, node: NodeId, engine: Engine) -> None:
-        """Makes a node found the cluster, or join it."""
+        """Makes a node bootstrap the cluster, or join it."""
         if node in self._joined:
             own, replica, nodes = self._joined[node]
             engine.register(own, None)
@@ -124,12 +115,6 @@ class Cluster(Hosts[bytes, SimNode]):
 
     def close(self) -> None:
         """Does nothing: the disks are in memory."""
-
-    def arm(self, node: NodeId, point: str, hits: int) -> None:
-        self.failpoints.arm(node, point, hits)
-
-    def disarm(self, node: NodeId) -> None:
-        self.failpoints.disarm(node)
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
         led = [
@@ -178,13 +163,11 @@ class Cluster(Hosts[bytes, SimNode]):
 
     def slots_with_rows(self, group: GroupId) -> list[int]:
         """The slots in which a replica of the group has rows."""
-        drivers = (node.engine.groups.get(group) for _, node in sorted(self.up.items()))
-        driver = next((driver for driver in drivers if driver is not None), None)
-        if driver is None:
-            return []
-        node = next(node for node in self.up.values() if node.engine.groups.get(group) is driver)
-        rows = node.disk.live.state(group, driver.epoch).rows
-        return sorted({int.from_bytes(key[:2], "big") for key in rows} - {GROUP_SLOT})
+        for _, node in sorted(self.up.items()):
+            if (driver := node.engine.groups.get(group)) is not None:
+                rows = node.disk.live.state(group, driver.epoch).rows
+                return sorted({int.from_bytes(key[:2], "big") for key in rows} - {GROUP_SLOT})
+        return []
 
     def add_node(self, node: NodeId, replica: ReplicaId) -> None:
         """Starts a node with an empty disk, which group 0 has admitted."""
@@ -240,12 +223,6 @@ class Cluster(Hosts[bytes, SimNode]):
             self.crash(node)
         self.retired(node)
 
-    def disturb_client(self, details: Details) -> None:
-        self.client_disturbed(details)
-
-    def burst(self, clients: int, length_ms: int) -> None:
-        self.burst_began(clients, length_ms)
-
     @property
     def installed(self) -> int:
         """The number of snapshots installed so far."""
@@ -289,11 +266,6 @@ class Cluster(Hosts[bytes, SimNode]):
                 found.add((-1, number))
         return found
 
-    def check_end(self) -> None:
-        """The last checks of a run."""
-        self.check_hashes()
-        self.check_slots()
-
     def check_hashes(self) -> None:
         """Raises InvariantViolation if two replicas at the same index differ in their state."""
         for group in self.groups:
@@ -301,8 +273,9 @@ class Cluster(Hosts[bytes, SimNode]):
             if len({index for index, _ in positions}) < len(positions):
                 raise InvariantViolation(f"group {group}: replicas at the same index differ in their state")
 
-    def check_slots(self) -> None:
-        """Raises InvariantViolation if a slot has no owner, or another one than the shard map says."""
+    def check_end(self) -> None:
+        """Checks the hashes, and that each slot has the owner that the shard map names."""
+        self.check_hashes()
         state, owners = self.state, self.ledgers.slots.owners
         if state is None:
             return

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from quorate.bench.verify.world.clock import PPM
 from quorate.bench.verify.world.failpoints import POINTS
@@ -27,7 +27,8 @@ class Kind:
     """One kind of fault."""
 
     draw: Callable[[Random, Nodes], Details]
-    course: Callable[[Target, Details], Course]
+    course: Callable[[Any, Details], Course]
+    """Gets the :class:`Target`, or the subclass whose simulator draws this kind."""
     is_usual: bool = True
     """Drawn by default."""
     in_bare: bool = True
@@ -43,7 +44,8 @@ def _minority(random: Random, nodes: Nodes) -> list[NodeId]:
     return sorted(random.sample(nodes, random.randint(1, max(1, (len(nodes) - 1) // 2))))
 
 
-def _one_node(random: Random, nodes: Nodes) -> Details:
+def one_node(random: Random, nodes: Nodes) -> Details:
+    """Draws a node."""
     return {"node": random.choice(nodes)}
 
 
@@ -152,17 +154,12 @@ def _burst(random: Random, nodes: Nodes) -> Details:
     return {"clients": random.choice((2, 5, 12)), "length_ms": random.choice((100, 300, 1000))}
 
 
-def _choice(random: Random, nodes: Nodes) -> Details:
+def one_pick(random: Random, nodes: Nodes) -> Details:
+    """Draws a number that chooses among things which exist only when the fault begins."""
     return {"pick": random.randrange(1000)}
 
 
 # --- Courses ------------------------------------------------------------------------------------------
-
-
-def _restart(target: Target, nodes: Nodes) -> None:
-    for node in nodes:
-        if not target.is_up(node):
-            target.restart(node)
 
 
 def _crash(target: Target, details: Details) -> Course:
@@ -170,7 +167,8 @@ def _crash(target: Target, details: Details) -> Course:
     for node in crashed:
         target.crash(node)
     yield None
-    _restart(target, crashed)
+    for node in crashed:
+        target.ensure_up(node)
 
 
 def _crash_one(target: Target, details: Details) -> Course:
@@ -235,27 +233,27 @@ def _slow_sync(target: Target, details: Details) -> Course:
 def _stall_sync(target: Target, details: Details) -> Course:
     node = details["node"]
     target.say(f"node {node}'s syncs stall")
-    target.set_sync_stalled(node, True)
+    target.disks[node].set_stalled(True)
     yield None
     target.say(f"node {node}'s syncs go on")
-    target.set_sync_stalled(node, False)
+    target.disks[node].set_stalled(False)
 
 
 def _refuse(target: Target, details: Details) -> Course:
     node = details["node"]
     target.say(f"node {node} refuses writes")
-    target.set_refusing(node, True)
+    target.disks[node].refusing = True
     yield None
     target.say(f"node {node} takes writes again")
-    target.set_refusing(node, False)
+    target.disks[node].refusing = False
 
 
 def _sync_failure(target: Target, details: Details) -> Course:
     node = details["node"]
     target.say(f"node {node}'s next sync fails")
-    target.fail_next_sync(node)
+    target.disks[node].sync_fails = True
     yield None
-    _restart(target, [node])
+    target.ensure_up(node)
 
 
 def _damage(target: Target, details: Details) -> Course:
@@ -269,26 +267,28 @@ def _damage(target: Target, details: Details) -> Course:
     yield None
     target.say(f"node {node}'s disk is put right")
     target.set_damaged(node, False)
-    _restart(target, [node])
+    target.ensure_up(node)
 
 
 def _drift(target: Target, details: Details) -> Course:
     node, rate_ppm = details["node"], details["rate_ppm"]
     target.say(f"node {node}'s clock runs at {rate_ppm} ppm")
-    target.set_clock_rate(node, rate_ppm)
+    target.clocks[node].set_rate(rate_ppm)
     yield None
-    target.set_clock_rate(node, PPM)
+    target.clocks[node].set_rate(PPM)
 
 
 def _jump_once(target: Target, details: Details) -> Course:
-    target.say(f"node {details['node']}'s clock jumps by {details['jump_ms']} ms")
-    target.jump_clock(details["node"], details["jump_ms"])
+    node, jump_ms = details["node"], details["jump_ms"]
+    target.say(f"node {node}'s clock jumps by {jump_ms} ms")
+    target.clocks[node].jump(jump_ms)
+    target.jumped_ms[node] += jump_ms
     yield from ()
 
 
 def _freeze(target: Target, details: Details) -> Course:
     node = details["node"]
-    if target.is_frozen(node) or not target.is_up(node):
+    if node in target.frozen or not target.is_up(node):
         return
     target.say(f"node {node} stands still")
     pairs = _both_ways([node], [other for other in target.nodes if other != node])
@@ -303,10 +303,10 @@ def _freeze(target: Target, details: Details) -> Course:
 def _die_there(target: Target, details: Details) -> Course:
     node = details["node"]
     target.say(f"node {node} will die at {details['point']}, time {details['hits']}")
-    target.arm(node, details["point"], details["hits"])
+    target.failpoints.arm(node, details["point"], details["hits"])
     yield None
-    target.disarm(node)
-    _restart(target, [node])
+    target.failpoints.disarm(node)
+    target.ensure_up(node)
 
 
 def _hand_over(target: Target, details: Details) -> Course:
@@ -349,7 +349,7 @@ def _change(kind: str) -> Kind:
         target.change(kind, details["pick"])
         yield from ()
 
-    return Kind(_choice, course, is_usual=False, in_bare=False)
+    return Kind(one_pick, course, is_usual=False, in_bare=False)
 
 
 MOVES: Final = ("move", "new_group", "merge")
@@ -359,7 +359,7 @@ CHANGES: Final = ("join", "leave", "lose", *MOVES)
 UPGRADE: Final = "upgrade"
 """The cluster begins with an older release, and gets today's node by node."""
 KINDS: Final[dict[str, Kind]] = {
-    "crash": Kind(_one_node, _crash_one),
+    "crash": Kind(one_node, _crash_one),
     "crash_minority": Kind(_nodes, _crash),
     "crash_all": Kind(lambda random, nodes: {}, _crash),
     "isolate": Kind(_isolation, _cut),
@@ -372,15 +372,15 @@ KINDS: Final[dict[str, Kind]] = {
     "clog": Kind(_clog, _stop_up),
     "weather": Kind(_weather, _worsen),
     "slow_sync": Kind(_slowness, _slow_sync),
-    "stall_sync": Kind(_one_node, _stall_sync),
-    "refuse": Kind(_one_node, _refuse),
-    "full_disk": Kind(_one_node, _refuse, times=5),
-    "sync_failure": Kind(_one_node, _sync_failure),
-    "damage": Kind(_one_node, _damage, in_bare=False, times=2),
+    "stall_sync": Kind(one_node, _stall_sync),
+    "refuse": Kind(one_node, _refuse),
+    "full_disk": Kind(one_node, _refuse, times=5),
+    "sync_failure": Kind(one_node, _sync_failure),
+    "damage": Kind(one_node, _damage, in_bare=False, times=2),
     "clock": Kind(_rate, _drift),
     "clock_jump": Kind(_jump, _jump_once, is_usual=False),
-    "freeze": Kind(_one_node, _freeze),
-    "sleep": Kind(_one_node, _freeze, times=10),
+    "freeze": Kind(one_node, _freeze),
+    "sleep": Kind(one_node, _freeze, times=10),
     "failpoint": Kind(_failpoint, _die_there, in_bare=False, times=3),
     "transfer": Kind(_transfer, _hand_over, is_usual=False),
     "transfer_storm": Kind(_storm, _hand_over_again),

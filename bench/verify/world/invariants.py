@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import combinations
-from typing import Final, NamedTuple, NoReturn, Protocol
+from typing import Final, NamedTuple, NoReturn
 
 from xxhash import xxh3_64_intdigest
 
@@ -26,6 +26,7 @@ from quorate.bench.verify.world.image import Image, Log
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.membership import decode_membership
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (
     Entry,
@@ -44,34 +45,6 @@ _WITHOUT_PROMISE: Final = (
 )
 _EITHER: Final = -1
 """The digest of an entry that was cut away before it was known whether a no-op has replaced it."""
-
-
-class ReplicaView(Protocol):
-    """The public state of a replica."""
-
-    @property
-    def id(self) -> ReplicaId:
-        """Its id."""
-
-    @property
-    def term(self) -> Term:
-        """Its current term."""
-
-    @property
-    def role(self) -> int:
-        """Its role: one of :class:`~quorate.raftgroup.types.Role`."""
-
-    @property
-    def commit(self) -> Index:
-        """The highest index that it considers committed."""
-
-    @property
-    def applied(self) -> Index:
-        """The highest index that it has applied."""
-
-    @property
-    def last_index(self) -> Index:
-        """The end of its log."""
 
 
 class _Committed(NamedTuple):
@@ -137,7 +110,7 @@ class GroupChecks:
                 self._changes[entry.index, entry.term] = decode_membership(entry.data)
             before = entry.term
 
-    def observed(self, replica: ReplicaView, log: Log, *, settled: bool) -> None:
+    def observed(self, replica: Ordering, log: Log, *, settled: bool) -> None:
         """Checks a replica after a step. ``settled``: no write is refused, so that its log on disk is
         complete."""
         seen = self._seen[replica.id]
@@ -195,7 +168,7 @@ class GroupChecks:
         """Raises InvariantViolation with the group's id."""
         raise InvariantViolation(f"group {self.group}: {what}")
 
-    def _observe_leader(self, replica: ReplicaView, seen: _Seen, log: Log, settled: bool) -> None:
+    def _observe_leader(self, replica: Ordering, seen: _Seen, log: Log, settled: bool) -> None:
         term = replica.term
         if self.leaders.setdefault(term, replica.id) != replica.id:
             self.fail(f"two leaders in term {term}: {self.leaders[term]} and {replica.id}")
@@ -231,7 +204,7 @@ class GroupChecks:
                 self.fail(f"a majority of {following} may have no voter of {before}")
             self.memberships.append((index, following))
 
-    def _observe_commit(self, replica: ReplicaView, seen: _Seen, log: Log, applied: Index) -> None:
+    def _observe_commit(self, replica: Ordering, seen: _Seen, log: Log, applied: Index) -> None:
         """Enters what the replica commits by the membership that it had ``applied`` before."""
         if log.last_index() < replica.commit:
             self.fail(f"replica {replica.id} calls {replica.commit} committed, wrote {log.last_index()}")

@@ -71,8 +71,7 @@ class Nemesis:
         for number in sorted(self._open):
             self._go_on(number, False)
         for node in self._target.nodes:
-            if not self._target.is_up(node):
-                self._target.restart(node)
+            self._target.ensure_up(node)
 
     def _begin(self, number: int) -> None:
         if self._ended:

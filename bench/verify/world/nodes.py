@@ -16,6 +16,7 @@ from xxhash import xxh3_64_intdigest
 from quorate.bench.verify.world.clock import Action, Clock, Heap, Seed, Trace
 from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
 from quorate.bench.verify.world.failpoints import Died, Failpoints
+from quorate.bench.verify.world.image import Image
 from quorate.bench.verify.world.invariants import GroupChecks, SessionChecks, SlotChecks
 from quorate.bench.verify.world.network import Network
 from quorate.bench.verify.world.releases import Release
@@ -71,16 +72,25 @@ class Ledgers:
             self.sessions[group] = SessionChecks(group)
         return self.groups[group]
 
+    def wrote(self, live: Image, batch: SimBatch) -> None:
+        """Checks the entries and the state hashes of a batch that was just written to ``live``."""
+        for group, entries, _ in batch.appends:
+            if entries:
+                self.of(group).wrote(live.log(group), entries)
+        for group, index, _ in batch.applies:
+            self.of(group).flushed(index, live.state(group, live.replicas[group].epoch).sum)
+
 
 class SimNode:
     """One boot of a node."""
 
     def __init__(
         self, *, node: NodeId, boot: int, heap: Heap, trace: Trace, seed: Seed, disk: Disk, clock: Clock,
-        network: Network[bytes], ledgers: Ledgers, sync_ms: tuple[int, int], failed: SyncFailed,
-        settings: EngineSettings, failpoints: Failpoints, died: NodeDied,
+        network: Network[bytes], ledgers: Ledgers, sync_ms: tuple[int, int], failed: Callable[[NodeId], None],
+        settings: EngineSettings, failpoints: Failpoints, died: Callable[[NodeId, str], None],
         releases: Mapping[NodeId, Levels],
     ) -> None:
+        """``failed`` must stop the node after a failed sync, and ``died`` after a failpoint."""
         self.node: Final = node
         self.boot_id: Final = seed.stream(f"boot/{node}/{boot}").randbytes(16)
         self.disk: Final = disk
@@ -257,13 +267,7 @@ class SimNode:
             for key, value in batch.rows():
                 if value is not None:
                     self._release.check_row(key)
-        live = self.disk.live
-        for group, entries, _ in batch.appends:
-            if entries:
-                self._ledgers.of(group).wrote(live.log(group), entries)
-        for group, index, _ in batch.applies:
-            rows = live.state(group, live.replicas[group].epoch)
-            self._ledgers.of(group).flushed(index, rows.sum)
+        self._ledgers.wrote(self.disk.live, batch)
         self._passes("after_write")
         for point, is_there in (
             ("vote_written", batch.hard_states), ("entries_written", batch.appends),
@@ -318,17 +322,3 @@ class SimNode:
         self._trace(
             self._who, f"g{group} {ROLES[role]} term {term} last {last} commit {commit} applied {applied}"
         )
-
-
-class SyncFailed(Protocol):
-    """Called when a sync failed."""
-
-    def __call__(self, node: NodeId) -> None:
-        """The node must stop."""
-
-
-class NodeDied(Protocol):
-    """Called when a process died at a failpoint."""
-
-    def __call__(self, node: NodeId, point: str) -> None:
-        """The node is down; its unsynced writes may be lost."""

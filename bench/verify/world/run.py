@@ -78,8 +78,8 @@ class World:
         self._timeout_ms = self.seed.stream("timeout").choice(setting.sessions_ms)
         self.cluster.started = self._node_started
         self.cluster.stopped = self._node_stopped
-        self.cluster.client_disturbed = self._disturb_client
-        self.cluster.burst_began = self._burst
+        self.cluster.disturb_client = self._disturb_client
+        self.cluster.burst = self._burst
         self._bursting = 0
         """The number of callers that belong to bursts."""
         self.trace("world", f"seed {number}, {setting}, sessions of {self._timeout_ms} ms")
@@ -171,16 +171,12 @@ class World:
     def _begin(self) -> None:
         random = self.seed.stream("start")
         for node in self.cluster.nodes:
-            self.heap.at(random.randint(0, 300), partial(self._start_node, node))
+            self.heap.at(random.randint(0, 300), partial(self.cluster.ensure_up, node))
         for _ in range(self.setting.clients):
             self.heap.at(random.randint(0, 1500), self._start_client)
         if UPGRADE in self.setting.faults:
             self.heap.at(0, self._start_early_user)
         self.nemesis.start()
-
-    def _start_node(self, node: NodeId) -> None:
-        if not self.cluster.is_up(node):
-            self.cluster.restart(node)
 
     def _heal(self) -> None:
         self.trace("world", "everything is healed")
@@ -220,14 +216,12 @@ class World:
     def _demand(self, what: str, deadline: int, holds: Callable[[], bool]) -> None:
         while not holds():
             if self.heap.now_ms >= deadline:
+                clients = "\n".join(client.report() for client in self.clients)
                 raise InvariantViolation(
                     f"no progress within {self.setting.heal_ms} ms after healing: it is demanded that {what};"
-                    f" {self._open} calls are open\n{self.cluster.report()}\n{self._clients_report()}"
+                    f" {self._open} calls are open\n{self.cluster.report()}\n{clients}"
                 )
             self._run_until(self.heap.now_ms + 20)
-
-    def _clients_report(self) -> str:
-        return "\n".join(client.report() for client in self.clients)
 
     # --- Clients ------------------------------------------------------------------------------------
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
+from quorate.bench.verify.world.clock import Clock, Heap, Seed, Trace
+from quorate.bench.verify.world.disk import Disk
+from quorate.bench.verify.world.failpoints import Failpoints
 from quorate.bench.verify.world.network import Weather
 from quorate.primitives.wire.ids import NodeId
 
@@ -41,81 +44,92 @@ def _plain(value: Any) -> str:
     return str(value)
 
 
-class Target(Protocol):
-    """A cluster that faults can act on."""
+class Target:
+    """The disks and clocks of a cluster's nodes, and everything that a fault can do to the cluster.
 
-    @property
-    def nodes(self) -> Sequence[NodeId]:
+    Subclasses add the processes and the network. A simulator draws only the kinds of faults whose methods it
+    implements.
+    """
+
+    up: Mapping[NodeId, object]
+    """Running processes."""
+
+    def __init__(self, heap: Heap, trace: Trace, seed: Seed, count: int, *, start_ms: int) -> None:
+        """The clock of node ``n`` begins at ``n * start_ms``."""
+        self.heap: Final = heap
+        self.trace: Final = trace
+        self.seed: Final = seed
+        self.nodes: Final = [NodeId(number) for number in range(1, count + 1)]
         """Every node, up or down."""
+        self.disks: Final = {node: Disk() for node in self.nodes}
+        self.clocks: Final = {node: Clock(heap, start_ms=node * start_ms) for node in self.nodes}
+        self.sync_ms: Final = dict.fromkeys(self.nodes, QUICK_SYNC_MS)
+        self.jumped_ms: Final = dict.fromkeys(self.nodes, 0)
+        """By how much faults have set each node's clock forward."""
+        self.frozen: Final[set[NodeId]] = set()
+        self.failpoints: Final = Failpoints()
+        self.boots = 0
+        self.disturb_client: Callable[[Details], None] = lambda details: None
+        """Pauses a client, breaks its connections, or kills it. The owner of the clients sets it."""
+        self.burst: Callable[[int, int], None] = lambda clients, length_ms: None
+        """Adds clients that call without pause for a while. The owner of the clients sets it."""
+        self._losses: Final = seed.stream("losses")
 
     def say(self, what: str) -> None:
         """Adds a line about a fault to the trace."""
+        self.trace("fault", what)
 
     def is_up(self, node: NodeId) -> bool:
         """Whether the node's process runs."""
+        return node in self.up
 
-    def is_frozen(self, node: NodeId) -> bool:
-        """Whether the node's process is frozen."""
-
-    def crash(self, node: NodeId) -> None:
-        """Kills the process. Unsynced writes may be lost."""
-
-    def restart(self, node: NodeId) -> None:
-        """Starts the node from its disk. If the disk is damaged, the node refuses to serve and stays down."""
-
-    def block(self, pairs: Pairs) -> None:
-        """Blocks these directions. Connections that stay blocked break after a while."""
-
-    def clog(self, pairs: Pairs) -> None:
-        """Holds everything back in these directions. No connection breaks."""
-
-    def unblock(self, pairs: Pairs) -> None:
-        """Undoes one :meth:`block` or :meth:`clog`; held-back data arrives."""
-
-    def set_weather(self, weather: Weather) -> None:
-        """Sets the quality of the network."""
-
-    def set_sync_delay(self, node: NodeId, delay_ms: tuple[int, int]) -> None:
-        """Sets how long syncs of the node take, also after restarts."""
-
-    def set_sync_stalled(self, node: NodeId, stalled: bool) -> None:
-        """Stalls the node's syncs, or lets them complete."""
-
-    def set_refusing(self, node: NodeId, refusing: bool) -> None:
-        """Makes the store refuse writes, or accept them again."""
+    def ensure_up(self, node: NodeId) -> None:
+        """Starts the node unless it runs."""
+        if node not in self.up:
+            self.restart(node)
 
     def set_damaged(self, node: NodeId, damaged: bool) -> None:
         """Damages the disk, so that its checksums fail, or repairs it."""
+        self.disks[node].damaged = damaged
 
-    def fail_next_sync(self, node: NodeId) -> None:
-        """Makes the next sync fail. The node must stop then."""
+    def crash(self, node: NodeId) -> None:
+        """Kills the process. Unsynced writes may be lost."""
+        raise NotImplementedError
 
-    def set_clock_rate(self, node: NodeId, rate_ppm: int) -> None:
-        """Sets the rate of the node's clock."""
+    def restart(self, node: NodeId) -> None:
+        """Starts the node from its disk. If the disk is damaged, the node refuses to serve and stays down."""
+        raise NotImplementedError
 
-    def jump_clock(self, node: NodeId, jump_ms: int) -> None:
-        """Sets the node's clock forward."""
+    def block(self, pairs: Pairs) -> None:
+        """Blocks these directions. Connections that stay blocked break after a while."""
+        raise NotImplementedError
+
+    def clog(self, pairs: Pairs) -> None:
+        """Holds everything back in these directions. No connection breaks."""
+        raise NotImplementedError
+
+    def unblock(self, pairs: Pairs) -> None:
+        """Undoes one :meth:`block` or :meth:`clog`; held-back data arrives."""
+        raise NotImplementedError
+
+    def set_weather(self, weather: Weather) -> None:
+        """Sets the quality of the network."""
+        raise NotImplementedError
+
+    def set_sync_delay(self, node: NodeId, delay_ms: tuple[int, int]) -> None:
+        """Sets how long syncs of the node take, also after restarts."""
+        raise NotImplementedError
 
     def set_frozen(self, node: NodeId, frozen: bool) -> None:
         """Freezes the node's process, as SIGSTOP or a sleeping host does, or resumes it. Its clock runs
         on."""
-
-    def arm(self, node: NodeId, point: str, hits: int) -> None:
-        """Kills the process when it passes the failpoint for the ``hits``-th time from now on."""
-
-    def disarm(self, node: NodeId) -> None:
-        """Undoes :meth:`arm`."""
+        raise NotImplementedError
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
         """Asks a leader, chosen by ``pick``, to transfer its leadership. Returns its node; None: there is no
         leader."""
+        raise NotImplementedError
 
     def change(self, kind: str, pick: int) -> None:
-        """Begins a lasting change of nodes, groups or slots; see
+        """Begins a lasting change of nodes, groups or slots. It does nothing unless the cluster has a
         :mod:`quorate.bench.verify.world.operator`."""
-
-    def disturb_client(self, details: Details) -> None:
-        """Pauses a client, breaks its connections, or kills it."""
-
-    def burst(self, clients: int, length_ms: int) -> None:
-        """Adds clients that call without pause for a while, and then leave."""

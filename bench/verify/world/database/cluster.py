@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,15 +15,14 @@ from typing import Any, Final
 from xxhash import xxh3_64_intdigest
 
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
-from quorate.bench.verify.world.cluster import START_MS, Watcher, draw_settings
+from quorate.bench.verify.world.cluster import START_MS, draw_settings
 from quorate.bench.verify.world.database.connection import Conditions
 from quorate.bench.verify.world.database.invariants import CacheChecks, Commit, JournalChecks
 from quorate.bench.verify.world.database.node import ActiveNode
 from quorate.bench.verify.world.database.process import Shared, SimProcess
 from quorate.bench.verify.world.database.server import Server, contains
-from quorate.bench.verify.world.failpoints import Died, Failpoints
+from quorate.bench.verify.world.failpoints import Died
 from quorate.bench.verify.world.hosts import Hosts
-from quorate.bench.verify.world.target import Details
 from quorate.bench.verify.world.wires import Listener
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import NodeId
@@ -58,11 +57,6 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.settings: Final = settings
         self.server: Final = Server(heap)
         self.conditions: Final = Conditions()
-        self.failpoints: Final = Failpoints()
-        self.started: Watcher = lambda node: None
-        self.stopped: Watcher = lambda node: None
-        self.client_disturbed: Callable[[Details], None] = lambda details: None
-        self.burst_began: Callable[[int, int], None] = lambda clients, length_ms: None
         self.is_changed: Final = True
         self._directories: Final = _Directories()
         self._checks: Final = JournalChecks(self.server, self.settings.turn_bytes, self.events)
@@ -109,23 +103,26 @@ class DatabaseCluster(Hosts[bytes, Any]):
             self.heap.after(0, partial(self.start_again, node))
 
     def terminate(self, node: NodeId) -> None:
+        """Sends TERM to the process."""
         self.say(f"node {node} gets TERM")
         self._terminated.setdefault(node, False)
         self.processes[node].run(self.processes[node].terminate)
 
     @property
     def active(self) -> NodeId | None:
+        """The process whose node runs. Of several, the one with the newest record."""
         writers = [(one.roles.follower.last, node) for node, one in self.processes.items() if one.node]
         return max(((last.seq, node) for last, node in writers if last), default=(0, None))[1]
 
     def start_again(self, node: NodeId) -> None:
+        """Starts the process, or waits with that until it has ended after TERM."""
         if node in self._terminated:
             self._terminated[node] = True
-        elif node not in self.processes:
-            self.restart(node)
+        else:
+            self.ensure_up(node)
 
     def _node_started(self, node: NodeId) -> None:
-        self.started(node)
+        self.started(node)  # Looked up now: the owner of the clients replaces it after ``__init__``.
 
     def _node_stopped(self, node: NodeId) -> None:
         self.stopped(node)
@@ -167,27 +164,9 @@ class DatabaseCluster(Hosts[bytes, Any]):
         except Died as died:
             self.trace(f"n{node}", f"dies at {died}")
             for other in self.nodes:
-                self.disarm(other)
+                self.failpoints.disarm(other)
             self.crash(node)
         return commit
-
-    # --- Faults -------------------------------------------------------------------------------------
-
-    def arm(self, node: NodeId, point: str, hits: int) -> None:
-        self.failpoints.arm(node, point, hits)
-
-    def disarm(self, node: NodeId) -> None:
-        self.failpoints.disarm(node)
-
-    def transfer(self, pick: int, to: NodeId) -> NodeId | None:
-        """Does nothing: each group has one replica."""
-        return None
-
-    def disturb_client(self, details: Details) -> None:
-        self.client_disturbed(details)
-
-    def burst(self, clients: int, length_ms: int) -> None:
-        self.burst_began(clients, length_ms)
 
     # --- Healing ------------------------------------------------------------------------------------
 

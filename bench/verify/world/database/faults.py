@@ -3,17 +3,15 @@ one."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from random import Random
-from typing import Final, Protocol, cast
+from typing import Final
 
-from quorate.bench.verify.world.database.connection import Conditions, Quality
-from quorate.bench.verify.world.database.server import Server
-from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes
-from quorate.bench.verify.world.target import Details, Target
+from quorate.bench.verify.world.database.cluster import DatabaseCluster
+from quorate.bench.verify.world.database.connection import Quality
+from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes, one_node
+from quorate.bench.verify.world.target import Details
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.wire.ids import NodeId
 
 ASYNC_FAILOVER: Final = "async_failover"
 POINTS: Final = {
@@ -25,32 +23,6 @@ POINTS: Final = {
     "repairing": "it is sent again after a failover",
 }
 """By name: the state in which the process dies."""
-
-
-class DatabaseTarget(Target, Protocol):
-    """A cluster on a database."""
-
-    @property
-    def server(self) -> Server:
-        """The database."""
-
-    @property
-    def conditions(self) -> Conditions:
-        """The way to it."""
-
-    @property
-    def active(self) -> NodeId | None:
-        """The process whose node runs. Of several, the one with the newest record."""
-
-    def terminate(self, node: NodeId) -> None:
-        """Sends TERM to the process."""
-
-    def start_again(self, node: NodeId) -> None:
-        """Starts the process, or waits with that until it has ended after TERM."""
-
-
-def _one_process(random: Random, nodes: Nodes) -> Details:
-    return {"node": random.choice(nodes)}
 
 
 def _nothing(random: Random, nodes: Nodes) -> Details:
@@ -81,27 +53,26 @@ def _async_failover(random: Random, nodes: Nodes) -> Details:
     return {**_sync_failover(random, nodes), "records": random.choice((1, 3, 20, 200))}
 
 
-def _stop(target: DatabaseTarget, details: Details) -> Course:
+def _stop(target: DatabaseCluster, details: Details) -> Course:
     if target.is_up(details["node"]):
         target.terminate(details["node"])
         yield None
         target.start_again(details["node"])
 
 
-def _die_there(target: DatabaseTarget, details: Details) -> Course:
+def _die_there(target: DatabaseCluster, details: Details) -> Course:
     """Only the writer passes the points, so all processes are armed."""
     target.say(f"a process will die at {details['point']}, time {details['hits']}")
     were_up = [node for node in target.nodes if target.is_up(node)]
     for node in were_up:
-        target.arm(node, details["point"], details["hits"])
+        target.failpoints.arm(node, details["point"], details["hits"])
     yield None
     for node in were_up:
-        target.disarm(node)
-        if not target.is_up(node):
-            target.restart(node)
+        target.failpoints.disarm(node)
+        target.ensure_up(node)
 
 
-def _cut_off(target: DatabaseTarget, details: Details) -> Course:
+def _cut_off(target: DatabaseCluster, details: Details) -> Course:
     node, conditions = details["node"], target.conditions
     target.say(f"node {node} is cut off from the database")
     conditions.cuts[node] += 1
@@ -113,7 +84,7 @@ def _cut_off(target: DatabaseTarget, details: Details) -> Course:
         arrive()
 
 
-def _depose(target: DatabaseTarget, details: Details) -> Course:
+def _depose(target: DatabaseCluster, details: Details) -> Course:
     """The active process is cut off. At about the time of the takeover, new clients dial both nodes."""
     if (node := target.active) is not None:
         cut = _cut_off(target, {"node": node})
@@ -124,7 +95,7 @@ def _depose(target: DatabaseTarget, details: Details) -> Course:
         next(cut, None)
 
 
-def _worsen(target: DatabaseTarget, details: Details) -> Course:
+def _worsen(target: DatabaseCluster, details: Details) -> Course:
     conditions, usual = target.conditions, Quality()
     conditions.quality = replace(conditions.quality, **details)
     target.say(f"statements have {conditions.quality}")
@@ -133,7 +104,7 @@ def _worsen(target: DatabaseTarget, details: Details) -> Course:
     target.say(f"statements have {conditions.quality}")
 
 
-def _outage(target: DatabaseTarget, details: Details) -> Course:
+def _outage(target: DatabaseCluster, details: Details) -> Course:
     target.say("the database is down")
     target.conditions.outages += 1
     yield details.get("down_ms")
@@ -141,7 +112,7 @@ def _outage(target: DatabaseTarget, details: Details) -> Course:
     target.conditions.outages -= 1
 
 
-def _stall(target: DatabaseTarget, details: Details) -> Course:
+def _stall(target: DatabaseCluster, details: Details) -> Course:
     target.say("the replica stalls")
     target.conditions.stalls += 1
     yield None
@@ -149,7 +120,7 @@ def _stall(target: DatabaseTarget, details: Details) -> Course:
     target.conditions.stalls -= 1
 
 
-def _dump(target: DatabaseTarget, details: Details) -> Course:
+def _dump(target: DatabaseCluster, details: Details) -> Course:
     """A dump takes no lock that the journal waits for. It sees one moment, which must have a whole copy."""
     server = target.server
     if server.rows:
@@ -160,7 +131,7 @@ def _dump(target: DatabaseTarget, details: Details) -> Course:
         target.say("the dump ends")
 
 
-def _fail_over(target: DatabaseTarget, details: Details) -> Course:
+def _fail_over(target: DatabaseCluster, details: Details) -> Course:
     """The new primary lacks what was not replicated, and ``records`` before that. It has the last takeover,
     unless a plan says ``loses_takeover``: the manual names that as a limit."""
     server, goes_on = target.server, True
@@ -178,27 +149,20 @@ def _fail_over(target: DatabaseTarget, details: Details) -> Course:
             yield from _outage(target, details)
 
 
-def _kind(
-    draw: Callable[[Random, Nodes], Details], course: Callable[[DatabaseTarget, Details], Course],
-    times: int = 1,
-) -> Kind:
-    return Kind(draw, cast(Callable[[Target, Details], Course], course), times=times)
-
-
 DATABASE_KINDS: Final[dict[str, Kind]] = {
     **{one: KINDS[one] for one in ("crash_all", "freeze", "clock", "clock_jump", "client", "burst")},
     "crash": replace(KINDS["crash"], times=2),
     "sleep": replace(KINDS["sleep"], times=5),
-    "stop": _kind(_one_process, _stop),
-    "failpoint": _kind(_failpoint, _die_there, times=2),
-    "cut_off": _kind(_one_process, _cut_off, times=3),
-    "depose": _kind(_deposition, _depose, times=5),
-    "slow_database": _kind(_slowness, _worsen),
-    "lost_statements": _kind(_losses, _worsen),
-    "stall_replica": _kind(_nothing, _stall),
-    "outage": _kind(_nothing, _outage),
-    "dump": _kind(_nothing, _dump, times=3),
-    "sync_failover": _kind(_sync_failover, _fail_over),
-    ASYNC_FAILOVER: _kind(_async_failover, _fail_over),
+    "stop": Kind(one_node, _stop),
+    "failpoint": Kind(_failpoint, _die_there, times=2),
+    "cut_off": Kind(one_node, _cut_off, times=3),
+    "depose": Kind(_deposition, _depose, times=5),
+    "slow_database": Kind(_slowness, _worsen),
+    "lost_statements": Kind(_losses, _worsen),
+    "stall_replica": Kind(_nothing, _stall),
+    "outage": Kind(_nothing, _outage),
+    "dump": Kind(_nothing, _dump, times=3),
+    "sync_failover": Kind(_sync_failover, _fail_over),
+    ASYNC_FAILOVER: Kind(_async_failover, _fail_over),
 }
 """By name."""

@@ -50,7 +50,7 @@ class ActiveNode:
         """Rounds in that millisecond."""
 
     def start(self, address: str, groups: int) -> None:
-        """Loads the store, and founds the cluster unless that has it."""
+        """Loads the store, and bootstraps the cluster if the store is new."""
         own = NodeInfo(self.node, NODE_NAME, address, "", self._store.cache.identity.store_id)
         self.engine.start()
         self.engine.register(own, None)
