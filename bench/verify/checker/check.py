@@ -10,7 +10,7 @@ from typing import Final
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kinds import OPERATIONS
 from quorate.bench.verify.checker.moves import BadResult
-from quorate.bench.verify.checker.objects import Part, parts, problem, trail
+from quorate.bench.verify.checker.objects import Finding, Part, parts, problem, trail
 from quorate.bench.verify.checker.promises import check_promises
 from quorate.bench.verify.checker.reads import check_reads
 from quorate.bench.verify.checker.record import History, HistoryFormatError
@@ -104,43 +104,18 @@ def _check(
         done += len(part.calls)
         progress(done, total)
     reads, unjudged = check_reads(history.calls)
-    judgements += [
-        Judgement(
-            "reads",
-            one.title,
-            VIOLATION if one.reason else VALID,
-            calls=one.judged,
-            reason=one.reason,
-            blocked=one.read,
-            window=one.window,
-        )
-        for one in reads
-    ]
-    judgements += [
-        Judgement(
-            "watch",
-            one.title,
-            VIOLATION if one.reason else VALID,
-            calls=one.judged,
-            reason=one.reason,
-            blocked=one.call,
-            window=one.window,
-        )
-        for one in check_watches(history.calls)
-    ]
-    judgements += [
-        Judgement(
-            "promise",
-            one.title,
-            VIOLATION if one.reason else VALID,
-            calls=one.judged,
-            reason=one.reason,
-            blocked=one.call,
-            window=list(one.window),
-        )
-        for one in check_promises(history.calls)
-    ]
+    judgements += [_judgement("reads", one) for one in reads]
+    judgements += [_judgement("watch", one) for one in check_watches(history.calls)]
+    judgements += [_judgement("promise", one) for one in check_promises(history.calls)]
     return Verdict(judgements, len(history.calls), unjudged)
+
+
+def _judgement(check: str, found: Finding) -> Judgement:
+    outcome = VIOLATION if found.reason else VALID
+    window = sorted(set(found.related), key=lambda call: call.line)
+    return Judgement(
+        check, found.title, outcome, found.judged, found.reason, blocked=found.call, window=window
+    )
 
 
 def _judge(part: Part, until: float, memory_mb: float) -> Judgement:

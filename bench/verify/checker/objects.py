@@ -31,6 +31,19 @@ class Part(NamedTuple):
         return f"{self.kind} {self.name}" + ("" if self.key is None else f" at {self.key}")
 
 
+class Finding(NamedTuple):
+    """The verdict of a check that needs no search: on weaker reads, on a watch, or on promises."""
+
+    title: str
+    judged: int
+    reason: str = ""
+    """Empty if there is no violation."""
+    call: Call | None = None
+    """The call that shows the violation."""
+    related: Sequence[Call] = ()
+    """The calls to show for it, in any order."""
+
+
 def parts(calls: Sequence[Call]) -> Iterator[Part]:
     """The parts of a history for which an order must exist. They leave out refused calls, queries of unknown
     outcome, and weaker reads."""

@@ -50,6 +50,11 @@ class PlainModel(Model):
         return "{" + ", ".join(f"{key}: {value}" for key, value in sorted(state[0])) + "}"
 
 
+def unknown(call: Call) -> BadResult:
+    """The error for an operation or arguments that a model does not know."""
+    return BadResult(call, "the plain model, which other calls on this object need, does not know it")
+
+
 def by_key(call: Call, values: Any) -> dict[str, Any]:
     """An object of a history, with frozen keys. Raises BadResult."""
     if not isinstance(values, dict):
@@ -108,7 +113,7 @@ def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
         case "clear", _:
             held.clear()
         case _:
-            raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+            raise unknown(call)
     return ANY
 
 

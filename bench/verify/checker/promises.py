@@ -5,10 +5,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.moves import freeze, number
+from quorate.bench.verify.checker.objects import Finding
 
 _GRANTING: Final = {
     "lock": ("acquire", "try_acquire"),
@@ -17,18 +18,6 @@ _GRANTING: Final = {
     "semaphore": ("acquire", "try_acquire"),
     "read_write_lock": ("read", "try_read", "write", "try_write"),
 }
-
-
-class Promises(NamedTuple):
-    """The verdict on the promises of one object."""
-
-    title: str
-    judged: int
-    reason: str = ""
-    """Empty if all were kept."""
-    call: Call | None = None
-    """The call that was granted too early."""
-    window: tuple[Call, ...] = ()
 
 
 class _Grant:
@@ -57,7 +46,7 @@ class _Grant:
         return line < self.let_go and time_us < self.until_us
 
 
-def check_promises(calls: Sequence[Call]) -> Iterator[Promises]:
+def check_promises(calls: Sequence[Call]) -> Iterator[Finding]:
     """Judges each object that has an ``expire`` with ``until_us``. Raises BadResult."""
     objects: dict[tuple[str, str], list[Call]] = {}
     for call in calls:
@@ -67,10 +56,10 @@ def check_promises(calls: Sequence[Call]) -> Iterator[Promises]:
         judged = sum(call.op == "expire" and "until_us" in call.extra for call in of_object)
         # A deposed leader loses the time that it was promised.
         if judged and not any(call.op in ("anoint", "demote", "evict") for call in of_object):
-            yield _judge(Promises(f"{kind} {name}", judged), of_object)
+            yield _judge(Finding(f"{kind} {name}", judged), of_object)
 
 
-def _judge(kept: Promises, calls: list[Call]) -> Promises:
+def _judge(kept: Finding, calls: list[Call]) -> Finding:
     resizes = [call for call in calls if call.op == "resize"]
     first = next((call.extra["permits"] for call in calls if "permits" in call.extra), 1)
     earlier: list[_Grant] = []
@@ -85,8 +74,7 @@ def _judge(kept: Promises, calls: list[Call]) -> Promises:
                     f"{call!r} returned {(other.until_us - time_us) / 1000:.0f} ms before the time that"
                     f" remaining() had promised for token {other.token}, whose holder had not let go"
                 )
-                window = sorted((other.call, other.expiry, call), key=lambda one: one.line)
-                return kept._replace(reason=reason, call=call, window=tuple(window))
+                return kept._replace(reason=reason, call=call, related=(other.call, other.expiry, call))
         earlier.append(grant)
     return kept
 

@@ -21,21 +21,9 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
 from quorate.bench.verify.checker.moves import ABSENT, NULL, freeze
-from quorate.bench.verify.checker.objects import place
+from quorate.bench.verify.checker.objects import Finding, place
 
 END_OF_TIME: Final = 1 << 62
-
-
-class Finding(NamedTuple):
-    """The verdict on the reads of an object or key."""
-
-    title: str
-    judged: int
-    reason: str
-    read: Call | None
-    window: list[Call]
-
-
 _UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock", "together")
 """Kinds whose reads show more than one value."""
 
@@ -100,10 +88,8 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
         is_query = OPERATIONS[call.kind][call.op].is_query
         if is_query and call.is_unknown:
             continue
-        if (call.kind, call.name) in opaque:
-            unjudged += is_query and call.read != "linearizable"
-            continue
-        if call.kind in _UNJUDGED or call.op in KINDS[call.kind].whole or _shown(call) is None:
+        is_unjudged = (call.kind, call.name) in opaque or call.kind in _UNJUDGED
+        if is_unjudged or call.op in KINDS[call.kind].whole or _shown(call) is None:
             unjudged += is_query and call.read != "linearizable"
             continue
         key = freeze(call.args[0]) if KINDS[call.kind].whole else None
@@ -214,10 +200,11 @@ def _judge(cell: _Cell, initial: str) -> Finding:
             reason, why = _wrong(read, found, sessions.get(_session(read)), acknowledged, by_value)
             if reason:
                 text = f"{read!r} ({read.read}): {reason}"
-                return Finding(cell.title, judged, text, read, _window(read, found, why))
+                related = [read, *why, *(one.call for one in found[-6:] if one.call)]
+                return Finding(cell.title, judged, text, read, related)
         if None not in by_value and found:
             seen.append((read.end_line or 0, _session(read), _least(read, found, acknowledged)))
-    return Finding(cell.title, judged, "", None, [])
+    return Finding(cell.title, judged)
 
 
 def _least(read: Call, found: Sequence[_Change], acknowledged: _Acknowledged) -> _Change:
@@ -307,8 +294,3 @@ def _wrong(
         if floor_or_none is not None and all(map(floor_or_none.is_above, begun)):
             return reason, floor_or_none.why
     return "", []
-
-
-def _window(read: Call, found: list[_Change], why: list[Call]) -> list[Call]:
-    calls = {call.line: call for call in [read, *why, *(one.call for one in found[-6:] if one.call)]}
-    return [calls[line] for line in sorted(calls)]

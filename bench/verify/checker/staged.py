@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call, to_plain
-from quorate.bench.verify.checker.moves import BadResult, Effect, Model, Move, State, freeze, number
+from quorate.bench.verify.checker.moves import Effect, Model, Move, State, freeze, number
 from quorate.bench.verify.checker.plain import ANY, REFUSED
 
 _ENDED: Final = 3
@@ -92,8 +92,3 @@ def token_of(call: Call) -> int:
 def shown(token: int) -> Any:
     """The values that a query may return for a result of :func:`token_of`."""
     return token if token > 0 else ANY
-
-
-def unknown(call: Call) -> BadResult:
-    """The error for an operation or arguments that a model does not know."""
-    return BadResult(call, "the plain model, which other calls on this object need, does not know it")

@@ -9,7 +9,7 @@ of unknown outcome: it may have been delivered and not recorded.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.events import (
@@ -24,7 +24,7 @@ from quorate.bench.verify.checker.events import (
 )
 from quorate.bench.verify.checker.makers import Conflict, conflict
 from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, number
-from quorate.bench.verify.checker.objects import place
+from quorate.bench.verify.checker.objects import Finding, place
 
 WATCHED: Final = ("map", "set", "register")
 KEYED: Final = {*CONTENTS, *LOSSES}
@@ -33,16 +33,6 @@ KEYED: Final = {*CONTENTS, *LOSSES}
 
 _At = tuple[int, int, str]
 """Partition, revision and key."""
-
-
-class WatchFinding(NamedTuple):
-    """The verdict on one watch."""
-
-    title: str
-    judged: int
-    reason: str
-    call: Call | None
-    window: list[Call]
 
 
 class _Watch:
@@ -78,7 +68,7 @@ class _Violation(Exception):
         self.calls: Final = calls
 
 
-def check_watches(calls: Sequence[Call]) -> Iterator[WatchFinding]:
+def check_watches(calls: Sequence[Call]) -> Iterator[Finding]:
     """The verdict on each watch. Raises BadResult."""
     watches = _watches(calls)
     for of, name in {(watch.of, watch.object) for watch in watches}:
@@ -88,11 +78,9 @@ def check_watches(calls: Sequence[Call]) -> Iterator[WatchFinding]:
             try:
                 facts.check(watch)
             except _Violation as wrong:
-                shown = {call.line: call for call in wrong.calls}
-                window = [shown[line] for line in sorted(shown)]
-                yield WatchFinding(watch.title(), len(watch.events), str(wrong), wrong.calls[0], window)
+                yield Finding(watch.title(), len(watch.events), str(wrong), wrong.calls[0], wrong.calls)
             else:
-                yield WatchFinding(watch.title(), len(watch.events), "", None, [])
+                yield Finding(watch.title(), len(watch.events))
 
 
 def _watches(calls: Sequence[Call]) -> list[_Watch]:

@@ -8,8 +8,8 @@ from typing import Any, ClassVar, Final
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.moves import Effect, Model, State, looks, truth
-from quorate.bench.verify.checker.plain import ANY, REFUSED
-from quorate.bench.verify.checker.staged import StagedModel, token_of, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
+from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 
 class BarrierModel(Model):

@@ -13,7 +13,7 @@ from quorate.bench.verify.checker.cells import CellModel, entry, replace
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.kv import LEASES_AND_HISTORY, lease_info
 from quorate.bench.verify.checker.moves import BadResult, Effect, State, freeze
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
 from quorate.primitives.types.etcd.wire import (
     EtcdCheck,
     EtcdDelete,
@@ -255,7 +255,7 @@ def _command(space: Space, ttls: dict[int, int], call: Call) -> Any:
             if lease in ttls:
                 space.revoke(lease)
             return ttls.pop(lease, None) is not None
-    raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    raise unknown(call)
 
 
 def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry], ...], call: Call) -> Any:

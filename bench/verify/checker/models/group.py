@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from types import SimpleNamespace
 from typing import Any, ClassVar, Final
 
@@ -10,8 +9,8 @@ from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.lock import FREE, LockModel
 from quorate.bench.verify.checker.moves import Effect, Model, State, States, Step, freeze, number
-from quorate.bench.verify.checker.plain import ANY, REFUSED
-from quorate.bench.verify.checker.staged import StagedModel, shown, token_of, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
+from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
 
 _AS_LOCK: Final = {"join": "acquire", "try_join": "try_acquire", "member": "holder"}
 """Calls on a member, by the names that a lock has for them."""
@@ -23,18 +22,17 @@ class GroupModel(Model):
 
     initial: State = ()
 
-    def __init__(self, calls: Iterable[Call]) -> None:
-        listed = list(calls)
+    def __init__(self, calls: list[Call]) -> None:
         self._ids: Final = {
             call.result: freeze(call.args[0])
-            for call in listed
+            for call in calls
             if call.op in ("join", "try_join") and call.outcome == "ok" and type(call.result) is int
         }
         """By token."""
         by_id: dict[str, list[Call]] = {}
-        for call in listed:
+        for call in calls:
             by_id.setdefault(self._id(call), []).append(_as_lock(call))
-        self._locks: Final = {id: LockModel(calls) for id, calls in by_id.items()}
+        self._locks: Final = {id: LockModel(of_id) for id, of_id in by_id.items()}
 
     def effect(self, call: Call) -> Effect:
         id = self._id(call)

@@ -24,7 +24,7 @@ from quorate.bench.verify.checker.moves import (
     revision,
     truth,
 )
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
 from quorate.primitives.handles.ranges import Bounds
 from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Put, Remove
 from quorate.primitives.wire.codec import encode_key
@@ -401,7 +401,7 @@ def _execute_on_leases(held: dict[str, Any], call: Call) -> Any:
             named = {name.removeprefix("lease ") for name in held if name.startswith("lease ")}
             shown = frozen_list(call, call.result)
             return ANY if named.issubset(shown) and len(shown) == len(named) + unnamed else REFUSED
-    raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    raise unknown(call)
 
 
 def _made(held: dict[str, Any], call: Call, what: str, content: Any) -> Any:

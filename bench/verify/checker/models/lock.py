@@ -2,21 +2,46 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from types import SimpleNamespace
 from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, Step, number, truth
-from quorate.bench.verify.checker.plain import ANY, REFUSED
-from quorate.bench.verify.checker.staged import StagedModel, shown, token_of, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
+from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
 
 FREE: Final = (0, 0, False)
 _UNKNOWN: Final = 0
 
 
-class LockModel(Model):
+class GrantsModel(Model):
+    """The base of models of grants. It knows when a call may return None or False in any state."""
+
+    def __init__(self, calls: list[Call]) -> None:
+        self._expiries: Final[dict[int, int]] = {}
+        """By token, the line after which its lease may be lost."""
+        for call in calls:
+            if call.op == "expire":
+                token = number(call, call.args[0], "the token")
+                self._expiries[token] = min(call.line, self._expiries.get(token, call.line))
+        self._waits: Final = [call for call in calls if call.op in ("acquire", "campaign", "read", "write")]
+
+    def _is_crowded(self, call: Call) -> bool:
+        """Whether another call may have been queued during this one. Then a lock or a permit that comes free
+        goes to that call."""
+        return any(
+            one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
+            for one in self._waits
+        )
+
+    def _may_be_lost(self, token: int, call: Call) -> bool:
+        """Whether the lease may have been lost before the call ended. A client that finds its lease lost does
+        not ask the cluster, where the grant may still exist."""
+        return self._expiries.get(token, call.end_line or 0) < (call.end_line or 0)
+
+
+class LockModel(GrantsModel):
     """One holder at a time, with growing tokens. A state is (token, last token, loose).
 
     ``loose``: the grant belongs to a call of unknown outcome. It may end by itself at any time, and its token
@@ -25,16 +50,6 @@ class LockModel(Model):
     """
 
     initial: State = FREE
-
-    def __init__(self, calls: Iterable[Call]) -> None:
-        listed = list(calls)
-        self._expiries: Final[dict[int, int]] = {}
-        """By token, the line after which its lease may be lost."""
-        for call in listed:
-            if call.op == "expire":
-                token = number(call, call.args[0], "the token")
-                self._expiries[token] = min(call.line, self._expiries.get(token, call.line))
-        self._waits: Final = [call for call in listed if call.op in ("acquire", "campaign")]
 
     def effect(self, call: Call) -> Effect:
         match call.op:
@@ -67,22 +82,13 @@ class LockModel(Model):
 
         return Effect(step)
 
-    def _is_crowded(self, call: Call) -> bool:
-        """Whether another call may have been queued during this one. Then a lock that comes free is passed on
-        to that call."""
-        return any(
-            one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
-            for one in self._waits
-        )
-
     def _release(self, call: Call) -> Effect:
         token = number(call, call.args[0], "the token")
         if call.is_unknown:
             return Effect(_ends(token))
         if truth(call):
             return Effect(_released(token))
-        # A client that finds its lease lost does not ask the cluster, where the grant may still exist.
-        if self._expiries.get(token, call.end_line or 0) < (call.end_line or 0):
+        if self._may_be_lost(token, call):
             return Effect(lambda state: (state,))
         return Effect(lambda state: (state,) if state[0] != token else ())
 

@@ -19,7 +19,7 @@ from quorate.bench.verify.checker.moves import (
     looks,
     number,
 )
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
 
 
 class EntryModel(Model):
@@ -83,7 +83,7 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
             pairs = sorted(f"[{consumer},{index}]" for consumer, index in saved.items())
             result = ANY if sorted(frozen_list(call, call.result)) == pairs else REFUSED
         case _:
-            raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+            raise unknown(call)
     if held.get("most"):
         held["first"] = max(held["first"], len(held["values"]) - held["most"])
     held["saved"] = tuple(sorted(saved.items()))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
@@ -14,9 +13,6 @@ ALL: Final = 1 << 32
 
 
 class ReadWriteModel(PermitsModel):
-    def __init__(self, calls: Iterable[Call]) -> None:
-        super().__init__(calls, ALL)
-
     def effect(self, call: Call) -> Effect:
         if call.op.endswith(("read", "write")):
             return self._acquire(call, ALL if call.op.endswith("write") else 1)
@@ -35,6 +31,6 @@ KIND: Final = Kind(
         "holders": Shape(0, 0, True),
         "expire": Shape(1, 1),
     },
-    model=ReadWriteModel,
+    model=lambda calls: ReadWriteModel(calls, ALL),
     grants=frozenset({"read", "try_read", "write", "try_write"}),
 )

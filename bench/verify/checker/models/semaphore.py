@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, Step, number, truth
+from quorate.bench.verify.checker.models.lock import GrantsModel
+from quorate.bench.verify.checker.moves import BadResult, Effect, State, States, Step, number, truth
 
 
 class Held(NamedTuple):
@@ -35,20 +35,13 @@ class Held(NamedTuple):
         return next((permits for one, permits in self.grants if one == token), 0)
 
 
-class PermitsModel(Model):
+class PermitsModel(GrantsModel):
     """A number of permits, with growing tokens. A known grant ends by its release, or after a call
     ``expire``, which says from when on its lease may be lost."""
 
-    def __init__(self, calls: Iterable[Call], limit: int) -> None:
-        listed = list(calls)
+    def __init__(self, calls: list[Call], limit: int) -> None:
+        super().__init__(calls)
         self.initial: State = Held(limit)
-        self._expiries: Final[dict[int, int]] = {}
-        """By token, the line after which its lease may be lost."""
-        for call in listed:
-            if call.op == "expire":
-                token = number(call, call.args[0], "the token")
-                self._expiries[token] = min(call.line, self._expiries.get(token, call.line))
-        self._waits: Final = [call for call in listed if call.op in ("acquire", "read", "write")]
 
     def effect(self, call: Call) -> Effect:
         match call.op:
@@ -94,20 +87,11 @@ class PermitsModel(Model):
 
         return Effect(step)
 
-    def _is_crowded(self, call: Call) -> bool:
-        """Whether another call may have been queued during this one. Then free permits are kept for that
-        call."""
-        return any(
-            one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
-            for one in self._waits
-        )
-
     def _release(self, call: Call, keep: int) -> Effect:
         token = number(call, call.args[0], "the token")
         if call.is_unknown or truth(call):
             return Effect(_keeps(token, keep))
-        # A client that finds its lease lost does not ask the cluster, where the grant may still exist.
-        if self._expiries.get(token, call.end_line or 0) < (call.end_line or 0):
+        if self._may_be_lost(token, call):
             return Effect(lambda state: (state,))
         return Effect(lambda state: () if state.permits(token) else (state,))
 
@@ -162,10 +146,9 @@ def _lists(call: Call) -> Step:
     return step
 
 
-def _semaphore(calls: Iterable[Call]) -> PermitsModel:
-    listed = list(calls)
-    created = (call.extra["permits"] for call in listed if "permits" in call.extra)
-    return PermitsModel(listed, next(created, 1))
+def _semaphore(calls: list[Call]) -> PermitsModel:
+    created = (call.extra["permits"] for call in calls if "permits" in call.extra)
+    return PermitsModel(calls, next(created, 1))
 
 
 KIND: Final = Kind(

@@ -23,39 +23,33 @@ from quorate.bench.verify.checker.moves import (
     wanting,
 )
 
+_THERE: Final = freeze(True)
+
 
 class ElementModel(Model):
-    """One element of a set: a cell whose value does not matter."""
+    """One element of a set: a cell whose value does not matter, and which has no revision."""
 
     initial: State = CellModel.initial
 
     def effect(self, call: Call) -> Effect:
-        return _element(call)
+        changes = {"add": (_THERE, ""), "remove": ("", _THERE)}.get(call.op)
+        if changes is None:
+            wanted = _THERE if truth(call) else ""
+            return looks(lambda cell: cell[0] == wanted, wanted)
+        to, off = changes
+        position = revision(call)
+
+        def step(cell: State) -> States:
+            if cell[0] != off or (position is not None and position <= cell[2]):
+                return ()
+            return ((to, 0, cell[2] if position is None else position),)
+
+        if not call.is_unknown and not truth(call):
+            return looks(lambda cell: cell[0] == to, to)
+        return Effect(step, to, wanting(off))
 
     def show(self, state: State) -> str:
         return show_cell(state)
-
-
-_THERE: Final = freeze(True)
-
-
-def _element(call: Call) -> Effect:
-    """The effect on an element's cell, which has no revision."""
-    changes = {"add": (_THERE, ""), "remove": ("", _THERE)}.get(call.op)
-    if changes is None:
-        wanted = _THERE if truth(call) else ""
-        return looks(lambda cell: cell[0] == wanted, wanted)
-    to, off = changes
-    position = revision(call)
-
-    def step(cell: State) -> States:
-        if cell[0] != off or (position is not None and position <= cell[2]):
-            return ()
-        return ((to, 0, cell[2] if position is None else position),)
-
-    if not call.is_unknown and not truth(call):
-        return looks(lambda cell: cell[0] == to, to)
-    return Effect(step, to, wanting(off))
 
 
 class WholeSetModel(Model):
@@ -91,8 +85,6 @@ class WholeSetModel(Model):
 
 def _toggled(held: frozenset[str], element: str, adds: bool) -> frozenset[str] | None:
     return None if (element in held) == adds else held ^ {element}
-
-
 
 
 KIND: Final = Kind(

@@ -8,7 +8,8 @@ from typing import Any, ClassVar, Final
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, number, truth
-from quorate.bench.verify.checker.staged import StagedModel, token_of, unknown
+from quorate.bench.verify.checker.plain import unknown
+from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 NEW: Final = "new"
 WAITING: Final = "waiting"
