@@ -29,7 +29,6 @@ class BarrierWorkload(Workload):
         super().__init__(name)
         self.passed: Final = [0] * PARTIES
         """By arrival number: the calls that passed."""
-        self.rounds = 0
         self._begun = 0
         self._working: Final[dict[int, tuple[Openers, Round]]] = {}
         """By token: parties that have entered a round and have not begun to leave it."""
@@ -89,7 +88,6 @@ class BarrierWorkload(Workload):
         round = await attempt(runtime, runtime.random.choice((50, 1000, 5000)), barrier.enter)
         if round is None:
             return
-        self.rounds += 1
         self._working[round.token] = (client, round)
         await runtime.sleep_ms(runtime.random.choice((0, 10, 300)))
         self._working.pop(round.token, None)

@@ -27,7 +27,6 @@ class GroupWorkload(LockWorkload):
 
     def __init__(self, name: str = "peers") -> None:
         super().__init__(name)
-        self.replies = 0
         self._sent = 0
         self._joined = 0
         self._handled: dict[int, set[object]] = {}
@@ -103,7 +102,6 @@ class GroupWorkload(LockWorkload):
         )
         if reply is None:
             return
-        self.replies += 1
         if reply.value != -number or reply.id not in self._handled.get(number, ()):
             raise HistoryViolation(f"{self.name}: {number} has the reply {reply}, which no member gave")
         if id is not None and reply.id != id:

@@ -61,7 +61,15 @@ class History:
         return operation
 
 
-async def attempt(runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]]) -> T | None:
+def raise_if_final(error: QuorateError, about: object = "") -> None:
+    """Raises HistoryViolation unless faults can explain the error. ``about`` begins the message."""
+    if error.retry is Retry.NEVER:
+        raise HistoryViolation(f"{about}{': ' if about else ''}{type(error).__name__}: {error}") from error
+
+
+async def attempt(
+    runtime: Runtime, limit_ms: int | None, call: Callable[[], Awaitable[T]], about: str = ""
+) -> T | None:
     """The result of ``call``, or None if it failed as calls may under faults. Raises HistoryViolation for any
     other error."""
     try:
@@ -69,8 +77,7 @@ async def attempt(runtime: Runtime, limit_ms: int | None, call: Callable[[], Awa
     except TimeLimit:
         return None
     except QuorateError as error:
-        if error.retry is Retry.NEVER:
-            raise HistoryViolation(f"{type(error).__name__}: {error}") from error
+        raise_if_final(error, about)
         return None
 
 
@@ -85,8 +92,7 @@ async def complete(
     except TimeLimit:
         return None
     except QuorateError as error:
-        if error.retry is Retry.NEVER:
-            raise HistoryViolation(f"{operation}: {type(error).__name__}: {error}") from error
+        raise_if_final(error, operation)
         operation.is_void = error.retry is Retry.SAFE
         return None
     operation.ended_ms = runtime.now_ms()

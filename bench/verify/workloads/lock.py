@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from quorate.bench.verify.workloads.histories import HistoryViolation
-from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import Workload
-from quorate.primitives.errors import QuorateError, Retry
+from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.holding import Held
 from quorate.router.client.openers import Openers
@@ -62,14 +62,7 @@ class LockWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         limit = runtime.random.choice((100, 1000, 10_000, 60_000))
         wait = runtime.random.randrange(5) > 0
-        try:
-            grant = await runtime.within(limit, lambda: self._ask(client, wait))
-        except TimeLimit:
-            return
-        except QuorateError as error:
-            if error.retry is Retry.NEVER:
-                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
-            return
+        grant = await attempt(runtime, limit, lambda: self._ask(client, wait), self.name)
         if grant is not None:
             self._granted(client, grant)
             await self._use(grant, runtime)

@@ -32,7 +32,6 @@ class LogWorkload(Workload):
     def __init__(self, name: str = "events") -> None:
         super().__init__(name)
         self.history = History()
-        self.consumed = 0
         self._appended = 0
         self._values: dict[int, int] = {}
         """The entry that was seen at each index."""
@@ -99,7 +98,6 @@ class LogWorkload(Workload):
                 self._check_order(name, entry.index, wanted)
                 wanted = entry.index + 1
                 self._wanted[name] = max(self._wanted[name], wanted)
-                self.consumed += 1
                 if entry.index % most == 0:
                     break
 
@@ -121,7 +119,6 @@ class RetentionWorkload(LogWorkload):
 
     def __init__(self, name: str = "recent") -> None:
         super().__init__(name)
-        self.missed = 0
 
     async def _append(self, log: Log, runtime: Runtime) -> None:
         if self._appended % 10 == 0:
@@ -147,7 +144,6 @@ class RetentionWorkload(LogWorkload):
                     if runtime.random.random() < 0.2:
                         break
             except EntriesMissed as received:
-                self.missed += received.missed
                 self._wanted[name] = max(self._wanted[name], received.first)
 
         await attempt(runtime, runtime.random.choice((50, 500, 3000)), read)

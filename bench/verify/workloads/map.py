@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Protocol
 
 from quorate.bench.verify.workloads.histories import (
     History,
     HistoryViolation,
     Operation,
+    attempt,
     check_real_time,
     complete,
     place,
 )
 from quorate.bench.verify.workloads.lock import LockWorkload
-from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
+from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.errors import QuorateError, Retry
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.map.handle import Entry
 from quorate.primitives.wire.codec import Value
@@ -166,18 +165,13 @@ class PresenceWorkload(Workload):
             key = self._names[client] = f"m{self._named}"
         members = client.map(self.name, pinned=True)
         kind = runtime.random.randrange(4)
-        with suppress(TimeLimit):
-            try:
-                if kind < 2:
-                    number = runtime.random.randrange(5)
-                    await runtime.within(3000, lambda: members.put(f"{key}/{number}", key, session=True))
-                elif kind == 2:
-                    await runtime.within(3000, lambda: members.remove(f"{key}/0"))
-                else:
-                    await runtime.within(3000, members.size)
-            except QuorateError as error:
-                if error.retry is Retry.NEVER:
-                    raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+        if kind < 2:
+            number = runtime.random.randrange(5)
+            await attempt(runtime, 3000, lambda: members.put(f"{key}/{number}", key, session=True), self.name)
+        elif kind == 2:
+            await attempt(runtime, 3000, lambda: members.remove(f"{key}/0"), self.name)
+        else:
+            await attempt(runtime, 3000, members.size, self.name)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         members = client.map(self.name, pinned=True)

@@ -11,7 +11,8 @@ import trio
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
-from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.bench.verify.workloads.sweep import TTL_SECONDS, TURNS, listing
+from quorate.bench.verify.workloads.workload import LIMITS_MS, ScriptedWorkload
 from quorate.primitives.errors import CommandRefused, Compacted, OutcomeUnknown
 from quorate.primitives.types.etcd.machine_entries import PASSED_MAX
 from quorate.primitives.types.etcd.wire import (
@@ -25,21 +26,12 @@ from quorate.primitives.types.etcd.wire import (
 )
 from quorate.router.client.openers import Openers
 
-TURNS: Final = 3
-"""How many scripts run on one object."""
-TTL_SECONDS: Final = 7 * 86_400
-"""Outlasts every run."""
 LARGE_TURN: Final = 20
 """The only turn that fills a large key space."""
 
 
 async def _listed(handle: Any) -> list[Any]:
-    found = []
-    async with handle.watch(initial=True, progress=True) as events:
-        while (event := await anext(events)).kind != "progress":
-            if event.kind == "listed":
-                found.append([event.key, event.value])
-    return found
+    return [[event.key, event.value] for event in await listing(handle)]
 
 
 async def _change(handle: Any, revision: int) -> list[Any]:
@@ -171,19 +163,13 @@ async def _large_etcd(etcd: _Object) -> None:
 _SCRIPTS: Final = (("etcd", _etcd), ("kv", _kv), ("log", _log), ("tree", _tree))
 
 
-class PastWorkload(Workload):
+class PastWorkload(ScriptedWorkload):
     """Goes through the types, with a few callers on each new object. Only the checker judges the results.
 
     It leaves out etcd's large transactions where there is no event loop, as in ``quorate simulate``.
     """
 
     NAME = "past"
-    IS_RECORDED = True
-    IS_DRAWN = False
-
-    def __init__(self, name: str = "past") -> None:
-        super().__init__(name)
-        self._turns = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         number = self._turns // TURNS
@@ -193,6 +179,3 @@ class PastWorkload(Workload):
         else:
             kind, script = _SCRIPTS[number % len(_SCRIPTS)]
             await script(_Object(client, runtime, kind, f"{self.name}/{number}"), self._turns)
-
-    async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """The scripts have read their objects already."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar, Final
 
-from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.histories import HistoryViolation, raise_if_final
 from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit, within
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry
@@ -100,7 +100,7 @@ class QueueWorkload(Workload):
         except TimeLimit:
             return
         except QuorateError as error:
-            self._judge(error)
+            raise_if_final(error, self.name)
             if error.retry is Retry.SAFE:
                 self._void.update(elements)
             return
@@ -115,7 +115,7 @@ class QueueWorkload(Workload):
         except TimeLimit:
             return
         except QuorateError as error:
-            self._judge(error)
+            raise_if_final(error, self.name)
             self._open -= error.retry is Retry.SAFE
             return
         self._open -= 1
@@ -123,10 +123,6 @@ class QueueWorkload(Workload):
             self._deliver(element)
         elif wait:
             raise HistoryViolation(f"{self.name}: take() returned no element")
-
-    def _judge(self, error: QuorateError) -> None:
-        if error.retry is Retry.NEVER:
-            raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
 
     def _queue(self, client: Openers) -> Queue:
         return client.queue(self.name)
@@ -157,8 +153,6 @@ class BoundedQueueWorkload(QueueWorkload):
     def __init__(self, name: str = "places", *, capacity: int = 5) -> None:
         super().__init__(name)
         self._capacity = capacity
-        self.refused = 0
-        """Offers refused because the queue was full."""
 
     def _queue(self, client: Openers) -> Queue:
         return client.queue(self.name, capacity=self._capacity)
@@ -168,7 +162,6 @@ class BoundedQueueWorkload(QueueWorkload):
         try:
             await super()._append(client, elements)
         except QueueFull:
-            self.refused += 1
             most = len(self._elements) - len(self._void) - gone
             if most <= self._capacity:  # ``most`` includes the elements of this offer.
                 raise HistoryViolation(

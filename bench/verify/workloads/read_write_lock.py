@@ -58,9 +58,8 @@ class ReadWriteLockWorkload(LockWorkload):
             del self._writers[grant.token]
             if not await attempt(runtime, None, cast(WriteGrant, grant).downgrade):
                 return
-        self.guarded.read(
-            grant.token
-        )  # From now on it refuses previous writers that do not know of their end.
+        # From now on the number refuses earlier writers that do not know that they have lost the lock.
+        self.guarded.read(grant.token)
         before = self.guarded.number
         await runtime.sleep_ms(runtime.random.choice((0, 5, 50, 400, 3000)))
         if grant.state in HELD and self.guarded.number != before:

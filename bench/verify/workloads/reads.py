@@ -38,11 +38,10 @@ class ReadWorkload(Workload):
     NAME = "reads"
     IS_RECORDED = True
 
-    def __init__(self, name: str = "read", *, keys: int = 6, pinned: bool = False) -> None:
+    def __init__(self, name: str = "read", *, keys: int = 6) -> None:
         super().__init__(name)
         self.reads = 0
         """Answers that were checked."""
-        self._pinned = pinned
         self._keys = [f"k{number}" for number in range(keys)]
         self._seen: dict[Openers, dict[str, int]] = {}
         self._put: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
@@ -51,7 +50,7 @@ class ReadWorkload(Workload):
         self._values = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        entries = client.map(self.name, pinned=self._pinned)
+        entries = client.map(self.name)
         key = runtime.random.choice(self._keys)
         kind = runtime.random.randrange(20)
         if kind < 4:
@@ -74,7 +73,7 @@ class ReadWorkload(Workload):
             await self._read(client, entries, runtime, key, level=SEQUENTIAL, floor=0)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        entries = client.map(self.name, pinned=self._pinned)
+        entries = client.map(self.name)
         for key in self._keys:
             for level in (LINEARIZABLE, SEQUENTIAL, Stale(1.0)):
                 floor = self._acknowledged(key, runtime, 1000 if isinstance(level, Stale) else 0)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.histories import HistoryViolation, raise_if_final
 from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit, within
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry
@@ -53,11 +53,11 @@ class SetWorkload(Workload):
         done = False
         try:
             done = await within(runtime, limit_ms, change)
-        except (TimeLimit, QuorateError) as error:
-            retry = error.retry if isinstance(error, QuorateError) else Retry.AMBIGUOUS
-            if retry is Retry.NEVER:
-                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
-            if retry is Retry.AMBIGUOUS:
+        except TimeLimit:
+            return
+        except QuorateError as error:
+            raise_if_final(error, self.name)
+            if error.retry is Retry.AMBIGUOUS:
                 return
         known.perhaps_added -= adds
         known.perhaps_removed -= not adds

@@ -12,7 +12,7 @@ from quorate.bench.verify.checker.kinds import BY_TYPE
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
-from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
+from quorate.bench.verify.workloads.workload import LIMITS_MS, ScriptedWorkload
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.router.client.openers import Openers
@@ -62,19 +62,13 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
     ]
 
 
-class SweepWorkload(Workload):
+class SweepWorkload(ScriptedWorkload):
     """Goes through the types. A few callers shuffle a script and run it on one new object.
 
     The object is pinned and small, so calls on all its keys are atomic. Only the checker judges the results.
     """
 
     NAME = "sweep"
-    IS_RECORDED = True
-    IS_DRAWN = False
-
-    def __init__(self, name: str = "sweep") -> None:
-        super().__init__(name)
-        self._turns = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         number = self._turns // TURNS
@@ -97,17 +91,20 @@ class SweepWorkload(Workload):
                 if type_name != "list":  # A list may lack the element; the history has the call as failed.
                     raise
 
-    async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """The scripts have read their objects already."""
 
-
-async def _listed(handle: Any) -> Any:
-    """The first listing of a new watch: a value, the items of a map, or the elements of a set."""
+async def listing(handle: Any) -> list[Any]:
+    """The events by which a new watch lists what is there."""
     found = []
     async with handle.watch(initial=True, progress=True) as events:
         while (event := await anext(events)).kind != "progress":
             if event.kind == "listed":
                 found.append(event)
+    return found
+
+
+async def _listed(handle: Any) -> Any:
+    """A value, the items of a map, or the elements of a set, as a new watch lists them."""
+    found = await listing(handle)
     if handle.NAME == "value":
         return found[0].value if found else None
     return [[one.key, one.value] if handle.NAME == "sorted_map" else one.key for one in found]

@@ -11,7 +11,7 @@ from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.sweep import TTL_SECONDS, result_of
-from quorate.bench.verify.workloads.workload import Workload
+from quorate.bench.verify.workloads.workload import ScriptedWorkload
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.holding import RELEASED, Held
 from quorate.primitives.types.barrier.handle import BrokenBarrier
@@ -238,16 +238,10 @@ _SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
 """Types, each with the options of its handle and a script."""
 
 
-class SweepHoldsWorkload(Workload):
+class SweepHoldsWorkload(ScriptedWorkload):
     """Goes through the scripts. Two callers run each on one new object. Only the checker judges them."""
 
     NAME = "sweep_holds"
-    IS_RECORDED = True
-    IS_DRAWN = False
-
-    def __init__(self, name: str = "sweep_holds") -> None:
-        super().__init__(name)
-        self._turns = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         number = self._turns // TURNS
@@ -256,6 +250,3 @@ class SweepHoldsWorkload(Workload):
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         kind = "lock" if script is _key_lock else type_name
         await _Turn(client, runtime, kind, handle.name, str(self._turns)).run(script, handle)
-
-    async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """The scripts have read their objects already."""

@@ -9,10 +9,16 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import Any, ClassVar, Final
 
-from quorate.bench.verify.workloads.histories import History, HistoryViolation, Operation, complete
+from quorate.bench.verify.workloads.histories import (
+    History,
+    HistoryViolation,
+    Operation,
+    complete,
+    raise_if_final,
+)
 from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.errors import QuorateError, Retry, WatchOverflow
+from quorate.primitives.errors import QuorateError, WatchOverflow
 from quorate.primitives.handles.watch import BUFFER_BYTES, Event
 from quorate.primitives.handles.watching import Watch
 from quorate.primitives.types.map.handle import Map
@@ -149,8 +155,8 @@ class WatchLogWorkload(Workload):
                         if is_current:
                             await self._see(runtime, log, events, revision)
         except QuorateError as error:
-            if error.retry is Retry.NEVER and not isinstance(error, WatchOverflow):
-                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+            if not isinstance(error, WatchOverflow):
+                raise_if_final(error, self.name)
         finally:
             if log.user is client:
                 log.user = None
@@ -185,8 +191,7 @@ class WatchLogWorkload(Workload):
                         log.position = events.position
                         missing.discard(event.value)
             except QuorateError as error:
-                if error.retry is Retry.NEVER:
-                    raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+                raise_if_final(error, self.name)
 
     # --- Checks ---------------------------------------------------------------------------------------------
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.bench.verify.workloads.histories import HistoryViolation
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt, raise_if_final
 from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.verify.workloads.workload import Workload
-from quorate.primitives.errors import QuorateError, Retry, WatchOverflow
+from quorate.primitives.errors import QuorateError, WatchOverflow
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
 from quorate.primitives.types.map.handle import Map
@@ -59,11 +59,10 @@ class WatchWorkload(Workload):
     NAME = "watch"
     IS_RECORDED = True
 
-    def __init__(self, name: str = "watched", *, keys: int = 8, pinned: bool = False) -> None:
+    def __init__(self, name: str = "watched", *, keys: int = 8) -> None:
         super().__init__(name)
         self.events = 0
         """Events delivered to watchers."""
-        self._pinned = pinned
         self._keys = [f"k{number}" for number in range(keys)]
         self._watchers: list[Watcher] = []
         self._put: dict[int, tuple[str, int]] = {}
@@ -71,7 +70,7 @@ class WatchWorkload(Workload):
         self._values = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        entries = client.map(self.name, pinned=self._pinned)
+        entries = client.map(self.name)
         if runtime.random.randrange(10):
             await self._write(entries, runtime)
             return
@@ -102,19 +101,13 @@ class WatchWorkload(Workload):
         key = runtime.random.choice(self._keys)
         self._values += 1
         value = self._values
-        try:
-            if runtime.random.randrange(4):
-                revision = await runtime.within(
-                    runtime.random.choice((200, 5000, 60_000)), lambda: entries.put(key, value)
-                )
-                self._put[value] = key, revision
-            else:
-                await runtime.within(5000, lambda: entries.remove(key))
-        except TimeLimit:
-            pass
-        except QuorateError as error:
-            if error.retry is Retry.NEVER:
-                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+        if not runtime.random.randrange(4):
+            await attempt(runtime, 5000, lambda: entries.remove(key), self.name)
+            return
+        limit_ms = runtime.random.choice((200, 5000, 60_000))
+        revision = await attempt(runtime, limit_ms, lambda: entries.put(key, value), self.name)
+        if revision is not None:
+            self._put[value] = key, revision
 
     async def _watch(
         self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None
@@ -131,8 +124,8 @@ class WatchWorkload(Workload):
                     await self._take(watcher, events, until)
             except QuorateError as error:
                 # A watch ends when its buffer is full or no node is in reach. It is resumed.
-                if error.retry is Retry.NEVER and not isinstance(error, WatchOverflow):
-                    raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+                if not isinstance(error, WatchOverflow):
+                    raise_if_final(error, self.name)
                 continue
             return
 
@@ -144,7 +137,7 @@ class WatchWorkload(Workload):
             watcher.position = events.position
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        entries = client.map(self.name, pinned=self._pinned)
+        entries = client.map(self.name)
         await entries.put("end", 0)
         there = {key: value async for key, value in entries.items()}
         until = await entries.position()

@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
+from quorate.bench.verify.workloads.histories import HistoryViolation, attempt, raise_if_final
+from quorate.bench.verify.workloads.lock import HELD
 from quorate.bench.verify.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.errors import QuorateError
 from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
-HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)
 DRAIN_LIMIT_MS: Final = 90_000
 """How long the last worker waits for tasks: those of dead workers return when their sessions end."""
 
@@ -42,7 +41,6 @@ class WorkQueueWorkload(Workload):
 
     def __init__(self, name: str = "work") -> None:
         super().__init__(name)
-        self.completed = 0
         self._tasks: dict[int, _Known] = {}
         """By id, also tasks whose submission was not acknowledged, once they are taken."""
         self._unsure: set[int] = set()
@@ -121,8 +119,7 @@ class WorkQueueWorkload(Workload):
         try:
             completed = await call()
         except QuorateError as error:
-            if error.retry is Retry.NEVER:
-                raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
+            raise_if_final(error, self.name)
             return
         for task, was_held, is_done in zip(tasks, were_held, completed, strict=True):
             known = self._tasks[task.id]
@@ -132,7 +129,6 @@ class WorkQueueWorkload(Workload):
                         f"{self.name}: task {task.id} is completed under the old token {task.token}"
                     )
                 known.done = True
-                self.completed += 1
             elif not was_held or task.state in HELD:  # Otherwise the answer may be lost with the lease.
                 self._unsure.discard(task.id)
 

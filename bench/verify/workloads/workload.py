@@ -41,3 +41,17 @@ class Workload:
 
     def died(self, client: Openers) -> None:
         """The client's process has died, and everything it held is void."""
+
+
+class ScriptedWorkload(Workload):
+    """Runs a short script in each turn, on an object that few turns share. Only the checker judges it."""
+
+    IS_RECORDED = True
+    IS_DRAWN = False
+
+    def __init__(self, name: str = "") -> None:
+        super().__init__(name or self.NAME)
+        self._turns = 0
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        """The scripts have read their objects already."""
