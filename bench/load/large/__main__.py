@@ -49,8 +49,11 @@ def bootstrapped(nodes: int, groups: int, zones: int) -> ClusterState:
     system = tuple(
         PlacedReplica(ReplicaId(node), node, VOTER if node <= SYSTEM_VOTERS_MAX else LEARNER) for node in ids
     )
-    empty = ShardMap(1, bytes(16), bytes(16), infos, {}, [0] * SLOTS, [1] * SLOTS)
-    state = ClusterState(empty, LEVEL, members, {SYSTEM_GROUP: system}, {}, nodes + 1, 1, 1, 0, {}, {})
+    empty = ShardMap(1, bytes(16), bytes(16), infos, groups={}, owners=[0] * SLOTS, epochs=[1] * SLOTS)
+    state = ClusterState(
+        empty, LEVEL, members, placements={SYSTEM_GROUP: system}, initial_replicas={}, next_replica=nodes + 1,
+        next_group=1, next_move=1, initial_groups=0, moves={}, settings={},
+    )
     placements = {SYSTEM_GROUP: system}
     next_replica = nodes + 1
     for group, chosen in enumerate(place_new_group(state, _CALM, groups), start=1):
@@ -63,7 +66,7 @@ def bootstrapped(nodes: int, groups: int, zones: int) -> ClusterState:
         for group, placed in placements.items()
     }
     owners = [1 + slot % groups for slot in range(SLOTS)]
-    shard_map = ShardMap(1, bytes(16), bytes(16), infos, found, owners, [1] * SLOTS)
+    shard_map = ShardMap(1, bytes(16), bytes(16), infos, groups=found, owners=owners, epochs=[1] * SLOTS)
     return state._replace(
         shard_map=shard_map, placements=placements, next_replica=next_replica, next_group=groups + 1
     )

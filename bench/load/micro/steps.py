@@ -353,7 +353,8 @@ class FakeNode:
         owners = [slot % GROUPS + 1 for slot in range(SLOTS)]
         leaders = dict.fromkeys(groups, node.id)
         self._map = ShardMap(
-            1, bytes(16), bytes(16), {node.id: node}, groups, owners, [1] * SLOTS, leaders
+            1, bytes(16), bytes(16), nodes={node.id: node}, groups=groups, owners=owners, epochs=[1] * SLOTS,
+            leaders=leaders,
         ).encode()
 
     def send(self, data: bytes) -> bool:

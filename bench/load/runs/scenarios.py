@@ -18,7 +18,6 @@ from quorate.bench.load.runs.results import Load
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.types.election.handle import Election
 from quorate.primitives.types.map.handle import Map
-from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, connect
 from quorate.router.slots import slot_of_name
@@ -111,10 +110,10 @@ async def _watch_request(client: Client) -> WatchRequest:
     [created] = [one.created async for one in client.primitives(FANOUT) if one.name == FANOUT]
     shard_map = await client.shard_map()
     slot = slot_of_name(shard_map.salt, "", FANOUT)
-    primitive = PrimitiveId(slot, Revision(created))
     return WatchRequest(
-        1, shard_map.group(slot), slot, shard_map.epoch(slot), *primitive, 0, Map.TYPE, FROM_NOW, 0, b"",
-        _CREDIT_BYTES,
+        watch=1, group=shard_map.group(slot), slot=slot, epoch=shard_map.epoch(slot), primitive_slot=slot,
+        primitive_revision=created, partition=0, type=Map.TYPE, after=FROM_NOW, flags=0, filter=b"",
+        credit=_CREDIT_BYTES,
     )
 
 

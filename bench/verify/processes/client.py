@@ -60,7 +60,9 @@ class Series:
         self.name: Final = kind.NAME
         self.recorder: Final = recorder
         self.clients: Final = [
-            RecordingClient(client.namespace, client, recorder, f"s{number}", [self.name], recorder.granted)
+            RecordingClient(
+                client.namespace, client, recorder, f"s{number}", names=[self.name], granted=recorder.granted
+            )
             for number, client in enumerate(clients)
         ]
         self.workloads: Final[list[Workload]] = []
