@@ -145,16 +145,6 @@ class ClientServer:
         self._nursery: trio.Nursery | None = None
         self._accepting: Final = trio.CancelScope()
 
-    @property
-    def connections(self) -> int:
-        """Number of open connections, including those in their handshake."""
-        return self.door.connections
-
-    @property
-    def clients_max(self) -> int:
-        """How many connections there may be."""
-        return self.door.limits.all
-
     def name_of(self, connection: int) -> str:
         """The name that a client has given; empty if its connection is closed."""
         client = self._clients.get(connection)

@@ -18,8 +18,8 @@ import trio
 
 from quorate.primitives.errors import InvariantViolation
 from quorate.router.links.network import Network
-from quorate.shards.frontends.monitoring.build import release
 from quorate.shards.frontends.monitoring.database import DatabaseProcess
+from quorate.shards.frontends.monitoring.measured import release
 from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
 from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, prepare_node, run_node

@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database, ResourceUse
 from quorate.shards.engine.engine import Engine
-from quorate.shards.frontends.monitoring.condition import condition
+from quorate.shards.frontends.monitoring.health import condition
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
 from quorate.shards.frontends.monitoring.report import report
 from quorate.shards.replica.interfaces.surroundings import UNCOUNTED, Usage

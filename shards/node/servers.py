@@ -40,7 +40,7 @@ class Servers:
             gateway = _etcd_api(parts, self.measured, namespace)
             self.gateways.append(gateway)
             self.by_endpoint[Endpoint("--etcd", address)] = gateway
-            self.measured.etcd[address_text(address)] = gateway  # A gateway reads ``measured``, too.
+            self.measured.etcd[address_text(address)] = gateway.counts  # A gateway reads ``measured``, too.
         self.grpc_ports: Final = [gateway.port for gateway in self.gateways]
         """The HTTP/2 servers below both APIs. A node that stops lets them finish their calls."""
         if grpc is not None:

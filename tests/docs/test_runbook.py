@@ -10,8 +10,7 @@ import subprocess
 import pytest
 import yaml
 
-from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES
-from quorate.shards.frontends.monitoring.metrics import FAMILIES, PREFIX
+from quorate.shards.frontends.monitoring.metrics import DATABASE_FAMILIES, FAMILIES, PREFIX
 from tests.helpers.devprocess import ROOT
 
 RULES = ROOT / "ops" / "deploy" / "prometheus" / "quorate.rules.yaml"

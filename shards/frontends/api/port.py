@@ -27,7 +27,7 @@ from quorate.shards.frontends.api.service import SESSIONS_MAX, Login, Service
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.on_behalf import dial_for
 from quorate.shards.frontends.grpc.port import Port
-from quorate.shards.frontends.monitoring.measured import GrpcCounts
+from quorate.shards.frontends.monitoring.measured import ApiCounts
 from quorate.shards.runtime.process.listeners import Listeners
 
 
@@ -57,14 +57,10 @@ class GrpcPort:
             await nursery.start(self._service.run)
             await self.port.run(listeners)
 
-    def counts(self) -> GrpcCounts:
+    def counts(self) -> ApiCounts:
         """For the metrics."""
-        door, service = self.port.door, self._service
-        return GrpcCounts(
-            connections=door.connections, connections_max=door.limits.all, refused=door.refused.over_limit,
-            failed=door.refused.failed, sessions=len(service.sessions),
-            unauthenticated_calls=self.port.unauthenticated_calls + service.unauthenticated_calls,
-        )
+        refused = self.port.unauthenticated_calls + self._service.unauthenticated_calls
+        return ApiCounts(self.port.door, refused, sessions=len(self._service.sessions))
 
     def trouble(self) -> str:
         """Why programs should go to another node. Only group 0 counts: the loss of another group's majority

@@ -54,14 +54,13 @@ from quorate.shards.frontends.etcd.wire.refusals import (
 )
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import LOCAL_CALLER
-from quorate.shards.frontends.gate.refused_clients import RefusedClients
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.link import Direct, Link
 from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
 from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.frontends.grpc.wire.connection import Call
 from quorate.shards.frontends.grpc.wire.status import Status
-from quorate.shards.frontends.monitoring.measured import MeasuredNode
+from quorate.shards.frontends.monitoring.measured import ApiCounts, MeasuredNode
 from quorate.shards.logs import log
 from quorate.shards.replica.system.access import Right
 from quorate.shards.runtime.process.config import EtcdSettings
@@ -156,7 +155,7 @@ class Gateway:
         """Why the cluster refuses to create the key space."""
         self._probes: Final = Probes(
             int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, ready=self._ready,
-            watches=lambda: self.watches,
+            watches=lambda: self._usage.watches,
         )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
         unary = {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()}
@@ -224,30 +223,9 @@ class Gateway:
 
     # --- For the metrics ------------------------------------------------------------------------------
 
-    @property
-    def connections(self) -> int:
-        """Open connections."""
-        return self.port.door.connections
-
-    @property
-    def clients_max(self) -> int:
-        """How many there may be."""
-        return self.port.door.limits.all
-
-    @property
-    def refused(self) -> RefusedClients:
-        """The connections that were refused."""
-        return self.port.door.refused
-
-    @property
-    def unauthenticated_calls(self) -> int:
-        """Calls that were refused because the gate could not identify their callers."""
-        return self._logins.unauthenticated_calls + self.port.unauthenticated_calls
-
-    @property
-    def watches(self) -> int:
-        """Open watches."""
-        return self._usage.watches
+    def counts(self) -> ApiCounts:
+        refused = self._logins.unauthenticated_calls + self.port.unauthenticated_calls
+        return ApiCounts(self.port.door, refused, watches=self._usage.watches)
 
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
         """The key space, with the watches and the waiting calls that the engine does not count."""

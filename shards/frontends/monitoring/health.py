@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
-from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase, release
+from quorate.shards.replica.system.quotas import quotas, reached
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
 from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
 
+INODES_MIN: Final = 1000
+"""Fewer free ones are only a warning, since some network file systems always report none."""
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
 
 
@@ -48,7 +53,7 @@ def checks(engine: Engine) -> list[Check]:
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
-    if not engine.ready and not any(check.problem and not check.is_serving for check in found):
+    if not engine.ready and is_ready(found):
         found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
         found.append(Check("replicas", _groups_text("catching up", engine.catching_up())))
@@ -128,3 +133,30 @@ def describe(found: Sequence[Check], *, verbose: bool) -> str:
         for check in found if verbose or check.problem
     ]
     return "\n".join([*lines, "not ready" if failed else "ready", ""])
+
+
+def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
+    """The node's own diagnosis, which ``quorate status`` and the dashboards of all nodes ask for.
+    ``dashboard`` is the URL of its dashboard."""
+    disk = os.statvfs(node.data)
+    warnings = list(node.certificates.warnings)
+    if node.audit is not None and node.audit.is_failing:
+        warnings.append("its audit log cannot be written, so changes and refusals are missing there")
+    if disk.f_favail < min(INODES_MIN, disk.f_files // 10):
+        warnings.append(
+            f"its disk has only {disk.f_favail} free inodes, and the node exits when it cannot create a "
+            "file; delete other files there before you stop another node"
+        )
+    settings = {} if node.engine.cluster is None else node.engine.cluster.settings
+    limits = quotas(settings)  # A limit that was removed counts as reached until the next count.
+    full = {
+        namespace: sorted(limits[namespace].keys() & kinds.keys())
+        for namespace, kinds in reached(settings).items() if limits.get(namespace, {}).keys() & kinds.keys()
+    }
+    return {
+        "problems": [[check.name, check.problem] for check in node_checks(node) if check.problem],
+        "warnings": warnings, "unreachable": node.peers.problems(),
+        "full": full, "saves_backups": node.cluster.saves_backups,
+        "disk": node.disk(), "dashboard": dashboard, "release": release(),
+        "connections": node.clients.door.connections, "connections_max": node.clients.door.limits.all,
+    }

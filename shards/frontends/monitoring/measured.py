@@ -4,92 +4,33 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from quorate.router.wire.answers import DiskSpace
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
-from quorate.shards.frontends.gate.refused_clients import RefusedClients
+from quorate.shards.frontends.gate.door import Door
+from quorate.shards.frontends.native import ClientServer
 from quorate.shards.replica.telemetry.counts import Durations
-from quorate.shards.runtime.peers.queue import QueueStatistics
+from quorate.shards.runtime.peers.mux import Mux
+from quorate.shards.runtime.process.audit_file import AuditFile
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 
 
-class Connections(Protocol):
-    """The connections of a listener."""
+class ApiCounts(NamedTuple):
+    """Counts of a listener for the etcd API or the gRPC API."""
 
-    @property
-    def connections(self) -> int:
-        """Open connections."""
-
-    @property
-    def clients_max(self) -> int:
-        """The limit of open connections."""
-
-    @property
-    def refused(self) -> RefusedClients:
-        """Counts of refused connections."""
-
-
-class Clients(Connections, Protocol):
-    """The listener for Quorate's own protocol."""
-
-    def name_of(self, connection: int) -> str:
-        """The name that the client of a connection has given itself."""
-
-
-class EtcdClients(Connections, Protocol):
-    """A listener for the etcd API."""
-
-    @property
-    def unauthenticated_calls(self) -> int:
-        """Calls that were refused because the gate could not identify their callers."""
-
-    @property
-    def watches(self) -> int:
-        """Open watches."""
-
-
-class GrpcCounts(NamedTuple):
-    """Counts of the listener for the gRPC API."""
-
-    connections: int
-    connections_max: int
-    refused: int
-    failed: int
+    door: Door
     unauthenticated_calls: int
-    sessions: int
-
-
-class AuditLog(Protocol):
-    """The file of the audit log."""
-
-    @property
-    def written(self) -> int:
-        """Lines that were written."""
-
-    @property
-    def lost(self) -> int:
-        """Lines that could not be written."""
-
-    @property
-    def is_failing(self) -> bool:
-        """Whether the last line could not be written."""
-
-
-class PeerLinks(Protocol):
-    """The connections to other nodes."""
-
-    def statistics(self) -> dict[str, QueueStatistics]:
-        """The queue to each connected peer, by the peer's name."""
-
-    def problems(self) -> dict[str, str]:
-        """Why each peer is not connected, by its name, as far as known."""
+    """Calls that were refused because the gate could not identify their callers."""
+    watches: int = 0
+    sessions: int = 0
 
 
 class OnDatabase(Protocol):
-    """A process of a cluster whose data is in a database."""
+    """A process of a cluster whose data is in a database. Other nodes do not load the class behind this."""
 
     @property
     def name(self) -> str:
@@ -149,15 +90,15 @@ class MeasuredNode(NamedTuple):
     name: str
     data: Path
     engine: Engine
-    clients: Clients
-    peers: PeerLinks
+    clients: ClientServer
+    peers: Mux
     cluster: ClusterAccess
-    audit: AuditLog | None
+    audit: AuditFile | None
     """None: the node keeps no audit log."""
     certificates: CertificateNews
-    etcd: dict[str, EtcdClients]
+    etcd: dict[str, Callable[[], ApiCounts]]
     """The listeners for the etcd API, by address. They are added as soon as they exist."""
-    grpc: Callable[[], GrpcCounts] | None
+    grpc: Callable[[], ApiCounts] | None
     """None: the node does not serve the gRPC API."""
     database: OnDatabase | None = None
     """None: the node keeps its data on its disk."""
@@ -179,3 +120,14 @@ class MeasuredNode(NamedTuple):
                 except FileNotFoundError:
                     continue  # The store has just deleted it.
         return found
+
+
+@cache
+def release() -> str:
+    """The release that this process runs; empty if it runs from a folder of sources."""
+    from importlib.metadata import PackageNotFoundError, version  # slow to load
+
+    try:
+        return version("quorate")
+    except PackageNotFoundError:
+        return ""

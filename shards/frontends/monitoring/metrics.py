@@ -7,7 +7,7 @@ made only when a client asks for the metrics, a family at a time, so that no pau
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, cast
+from typing import Final, Generic, NamedTuple, TypeVar, cast
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.metrics_core import Metric
@@ -16,13 +16,11 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Role
-from quorate.router.wire.status import Backup
+from quorate.router.wire.status import Backup, Database
 from quorate.shards.engine.admin.status import ROLES
-from quorate.shards.frontends.monitoring.build import release
 from quorate.shards.frontends.monitoring.dashboard.health import Reason
-from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES, DatabaseFamily
 from quorate.shards.frontends.monitoring.health import is_ready, node_checks
-from quorate.shards.frontends.monitoring.measured import EtcdClients, GrpcCounts, MeasuredNode, OnDatabase
+from quorate.shards.frontends.monitoring.measured import ApiCounts, MeasuredNode, OnDatabase, release
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.quotas import quotas, reached
 from quorate.shards.replica.system.state import Setting
@@ -31,12 +29,16 @@ from quorate.shards.replica.telemetry.counts import BOUNDS_US, CODES, CallCounts
 GROUPS_LISTED_MAX: Final = 256
 """Metrics of single groups are given for the groups with the lowest numbers, at most so many."""
 PREFIX: Final = "quorate_"
-Sample = tuple[tuple[str, ...], float]
+T = TypeVar("T")
+Sample = tuple[tuple[str, ...], float | Durations]
 """The values of the labels, and that of the sample."""
+Reading = Iterable[Sample] | float | Durations | None
+"""The samples of a metric with labels, the value of one without, or None if it has no sample now."""
 OUTCOMES: Final[Mapping[int, str]] = {
     code: name.lower() for name, code in vars(Code).items() if type(code) is int
 }
 """Names of answer codes."""
+_DATABASE_ROLES: Final = ("active", "standby", "loading")
 
 
 class Groups:
@@ -102,19 +104,24 @@ class Measurement:
         """The names of the other nodes."""
 
 
-class Family(NamedTuple):
-    """A metric, with all its labels."""
+class DatabaseMeasurement(NamedTuple):
+    """The same for a process with ``--database``. It needs no running node."""
 
-    name: str
-    """With the suffix ``_total`` of a counter."""
-    type: str
-    labels: tuple[str, ...]
-    help: str
-    read: Callable[[Measurement], Iterable[Sample | tuple[tuple[str, ...], Durations]]]
+    status: Database
+    commits: Durations
 
 
-def _one(value: float) -> list[Sample]:
-    return [((), value)]
+class Family(Generic[T]):
+    """A metric, and the function that reads it. The name gives the type: ``_total`` ends that of a counter,
+    and ``_duration_seconds`` that of a histogram. All others are gauges."""
+
+    def __init__(
+        self, name: str, help: str, read: Callable[[T], Reading], labels: tuple[str, ...] = ()
+    ) -> None:
+        self.name: Final = name
+        self.help: Final = help
+        self.read: Final = read
+        self.labels: Final = labels
 
 
 def _info(now: Measurement) -> list[Sample]:
@@ -135,7 +142,7 @@ def _calls(now: Measurement) -> Iterator[Sample]:
                 yield (type_, kind, OUTCOMES.get(code, str(code))), count
 
 
-def _durations(now: Measurement) -> Iterator[tuple[tuple[str, ...], Durations]]:
+def _durations(now: Measurement) -> Iterator[Sample]:
     for kind, type_, counts in _kinds(now):
         yield (type_, kind), counts.durations
 
@@ -171,10 +178,6 @@ def _connected(now: Measurement) -> list[Sample]:
     return [((name,), int(node in connected)) for node, name in now.names.items()]
 
 
-def _queues(now: Measurement) -> list[Sample]:
-    return [((name,), queue.queued_bytes) for name, queue in now.queues.items()]
-
-
 def _differing(now: Measurement) -> list[Sample]:
     return [
         ((str(found["group"]), node), 1)
@@ -182,10 +185,10 @@ def _differing(now: Measurement) -> list[Sample]:
     ]
 
 
-def _slots(now: Measurement) -> list[Sample]:
+def _slots(now: Measurement) -> int:
     shard_map = now.engine.shard_map
     led = {group for group, driver in now.engine.groups.items() if driver.leads and group != SYSTEM_GROUP}
-    return _one(0 if shard_map is None else sum(owner in led for owner in shard_map.owners))
+    return 0 if shard_map is None else sum(owner in led for owner in shard_map.owners)
 
 
 def _quota_used(now: Measurement) -> list[Sample]:
@@ -198,19 +201,14 @@ def _quota_used(now: Measurement) -> list[Sample]:
     return [((kind,), part) for kind, part in highest.items()]
 
 
-def _of_grpc(read: Callable[[GrpcCounts], int]) -> Callable[[Measurement], list[Sample]]:
+def _of_grpc(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
     """Reads a count of the gRPC API, if the node serves it."""
-
-    def samples(now: Measurement) -> list[Sample]:
-        counts = now.node.grpc
-        return [] if counts is None else _one(read(counts()))
-
-    return samples
+    return lambda now: None if now.node.grpc is None else read(now.node.grpc())
 
 
-def _of_etcd(read: Callable[[EtcdClients], int]) -> Callable[[Measurement], list[Sample]]:
+def _of_etcd(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
     """Reads a count of each listener for the etcd API."""
-    return lambda now: [((address,), read(clients)) for address, clients in now.node.etcd.items()]
+    return lambda now: [((address,), read(counts())) for address, counts in now.node.etcd.items()]
 
 
 def _backup(now: Measurement) -> Backup | None:
@@ -218,342 +216,330 @@ def _backup(now: Measurement) -> Backup | None:
     return None if cluster is None else cluster.settings.get(Setting.BACKUP)
 
 
-def _last_backup(now: Measurement) -> list[Sample]:
+def _last_backup(now: Measurement) -> float:
     backup = _backup(now)
-    return _one(0 if backup is None else backup["saved"] or 0)
+    return 0 if backup is None else backup["saved"] or 0
 
 
-def _backup_failing(now: Measurement) -> list[Sample]:
+def _backup_failing(now: Measurement) -> bool:
     backup = _backup(now)
-    return _one(int(now.node.cluster.saves_backups and backup is not None and backup["error"] is not None))
+    return now.node.cluster.saves_backups and backup is not None and backup["error"] is not None
 
 
-_INFO: Final = Family(
-    "node_info", "gauge", ("node", "cluster", "version"),
-    "This node's name, its cluster's id, and the release that it runs. Always 1.",
-    _info,
+def _in_role(status: Database, role: str, value: float | None) -> float | None:
+    """A sample only in that role and while the database is usable: otherwise the last report may be old."""
+    return value if status["role"] == role and not status["problem"] else None
+
+
+_INFO: Final[Family[Measurement]] = Family(
+    "node_info", "This node's name, its cluster's id, and the release that it runs. Always 1.",
+    _info, ("node", "cluster", "version"),
 )
-FAMILIES: Final = (
+FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     _INFO,
     Family(
-        "ready", "gauge", (),
-        "Whether the node serves clients: 1 if /readyz succeeds.",
-        lambda now: _one(int(is_ready(node_checks(now.node)))),
+        "ready", "Whether the node serves clients: 1 if /readyz succeeds.",
+        lambda now: is_ready(node_checks(now.node)),
     ),
     Family(
-        "health_problem", "gauge", ("weight", "problem", "advice"),
+        "health_problem",
         "1 for each problem that `quorate status` lists. Only the leader of group 0 has it.",
-        _problems,
+        _problems, ("weight", "problem", "advice"),
     ),
     Family(
-        "calls_total", "counter", ("type", "kind", "outcome"),
-        "Commands that this node applied as a leader, and queries that it answered.",
-        _calls,
+        "calls_total", "Commands that this node applied as a leader, and queries that it answered.",
+        _calls, ("type", "kind", "outcome"),
     ),
     Family(
-        "call_duration_seconds", "histogram", ("type", "kind"),
-        "Time from the arrival of a call at the node that serves it to its answer.",
-        _durations,
+        "call_duration_seconds", "Time from the arrival of a call at the node that serves it to its answer.",
+        _durations, ("type", "kind"),
     ),
     Family(
-        "slow_calls_total", "counter", (),
-        "Calls that took longer than --slow-ms, which the node's log describes.",
-        lambda now: _one(now.engine.counts.slow.count),
+        "slow_calls_total", "Calls that took longer than --slow-ms, which the node's log describes.",
+        lambda now: now.engine.counts.slow.count,
+    ),
+    Family("refusals_total", "Calls of this node's clients that were refused.", _refusals, ("reason",)),
+    Family(
+        "groups", "Replicas on this node, by their role.",
+        lambda now: [((role,), count) for role, count in now.groups.roles.items()], ("role",),
     ),
     Family(
-        "refusals_total", "counter", ("reason",),
-        "Calls of this node's clients that were refused.",
-        _refusals,
+        "groups_without_leader", "Groups with a replica on this node that know no leader.",
+        lambda now: now.groups.leaderless,
     ),
     Family(
-        "groups", "gauge", ("role",),
-        "Replicas on this node, by their role.",
-        lambda now: [((role,), count) for role, count in now.groups.roles.items()],
+        "elections_won_total", "How often a replica on this node became its group's leader.",
+        lambda now: now.engine.counts.elected,
     ),
     Family(
-        "groups_without_leader", "gauge", (),
-        "Groups with a replica on this node that know no leader.",
-        lambda now: _one(now.groups.leaderless),
+        "leaderships_lost_total", "How often a replica on this node stopped leading its group.",
+        lambda now: now.engine.counts.leaderships_lost,
     ),
+    Family("group_leader", "Whether this node leads the group.", _group_leaders, ("group",)),
     Family(
-        "elections_won_total", "counter", (),
-        "How often a replica on this node became its group's leader.",
-        lambda now: _one(now.engine.counts.elected),
-    ),
-    Family(
-        "leaderships_lost_total", "counter", (),
-        "How often a replica on this node stopped leading its group.",
-        lambda now: _one(now.engine.counts.leaderships_lost),
-    ),
-    Family(
-        "group_leader", "gauge", ("group",),
-        "Whether this node leads the group.",
-        _group_leaders,
-    ),
-    Family(
-        "group_entries_committed_total", "counter", ("group",),
+        "group_entries_committed_total",
         "Log entries that the group has committed since it was created, as far as this node knows.",
-        _group_commits,
+        _group_commits, ("group",),
     ),
     Family(
-        "entries_applied_total", "counter", (),
-        "Log entries of all groups that this node has applied.",
-        lambda now: _one(now.engine.counts.entries),
+        "entries_applied_total", "Log entries of all groups that this node has applied.",
+        lambda now: now.engine.counts.entries,
     ),
     Family(
-        "replication_lag_entries", "gauge", ("peer",),
-        "Log entries that the peer lacks in the group where it lacks the most, among the groups that "
-        "this node leads.",
-        _lags,
+        "replication_lag_entries",
+        "Log entries that the peer lacks in the group where it lacks the most, among the groups that this "
+        "node leads.",
+        _lags, ("peer",),
     ),
     Family(
-        "apply_lag_entries", "gauge", (),
+        "apply_lag_entries",
         "Committed log entries that this node has not applied, in the group with the most of them.",
-        lambda now: _one(now.groups.apply_lag),
+        lambda now: now.groups.apply_lag,
     ),
     Family(
-        "log_entries", "gauge", (),
-        "Entries in the logs of all groups on this node.",
-        lambda now: _one(now.groups.log_entries),
+        "log_entries", "Entries in the logs of all groups on this node.", lambda now: now.groups.log_entries
+    ),
+    Family("store_bytes", "Size of the data directory.", lambda now: now.node.stored_bytes()),
+    Family(
+        "disk_free_bytes", "Free space on the disk of the data directory.",
+        lambda now: now.node.disk()["free_bytes"],
     ),
     Family(
-        "store_bytes", "gauge", (),
-        "Size of the data directory.",
-        lambda now: _one(now.node.stored_bytes()),
+        "disk_size_bytes", "Size of the disk of the data directory.",
+        lambda now: now.node.disk()["size_bytes"],
     ),
     Family(
-        "disk_free_bytes", "gauge", (),
-        "Free space on the disk of the data directory.",
-        lambda now: _one(now.node.disk()["free_bytes"]),
+        "disk_full", "Whether the node takes no new data because its disk is full.",
+        lambda now: now.engine.disk.shortage > 0,
     ),
     Family(
-        "disk_size_bytes", "gauge", (),
-        "Size of the disk of the data directory.",
-        lambda now: _one(now.node.disk()["size_bytes"]),
+        "store_stalled", "Whether the store refuses writes for the moment.",
+        lambda now: now.engine.writer.is_stalled,
     ),
     Family(
-        "disk_full", "gauge", (),
-        "Whether the node takes no new data because its disk is full.",
-        lambda now: _one(int(now.engine.disk.shortage > 0)),
+        "state_memory_bytes", "Memory that the state of all groups takes.", lambda now: now.groups.state_bytes
+    ),
+    Family("syncs_total", "Syncs of the store's log to the disk.", lambda now: now.engine.writer.syncs),
+    Family(
+        "snapshots_sent_total", "Snapshots that followers have installed from this node.",
+        lambda now: now.engine.snapshots.sent,
     ),
     Family(
-        "store_stalled", "gauge", (),
-        "Whether the store refuses writes for the moment.",
-        lambda now: _one(int(now.engine.writer.is_stalled)),
+        "snapshots_installed_total", "Snapshots that this node has installed.",
+        lambda now: now.engine.snapshots.installed,
     ),
     Family(
-        "state_memory_bytes", "gauge", (),
-        "Memory that the state of all groups takes.",
-        lambda now: _one(now.groups.state_bytes),
-    ),
-    Family(
-        "syncs_total", "counter", (),
-        "Syncs of the store's log to the disk.",
-        lambda now: _one(now.engine.writer.syncs),
-    ),
-    Family(
-        "snapshots_sent_total", "counter", (),
-        "Snapshots that followers have installed from this node.",
-        lambda now: _one(now.engine.snapshots.sent),
-    ),
-    Family(
-        "snapshots_installed_total", "counter", (),
-        "Snapshots that this node has installed.",
-        lambda now: _one(now.engine.snapshots.installed),
-    ),
-    Family(
-        "sessions", "gauge", (),
+        "sessions",
         "Registrations of sessions in the groups that this node leads. A session has one in each group "
         "that it uses.",
-        lambda now: _one(now.groups.sessions),
+        lambda now: now.groups.sessions,
     ),
     Family(
-        "waiting_calls", "gauge", (),
-        "Calls that wait for something to be granted, such as a lock, in the groups that this node "
-        "leads.",
-        lambda now: _one(now.groups.waiting),
+        "waiting_calls",
+        "Calls that wait for something to be granted, such as a lock, in the groups that this node leads.",
+        lambda now: now.groups.waiting,
     ),
     Family(
-        "queued_commands", "gauge", (),
-        "Records that wait to enter a log, in the groups that this node leads.",
-        lambda now: _one(now.groups.queued),
+        "queued_commands", "Records that wait to enter a log, in the groups that this node leads.",
+        lambda now: now.groups.queued,
+    ),
+    Family("watches", "Watches that this node serves.", lambda now: now.engine.watches.streams),
+    Family(
+        "watches_lost_total", "Watches that ended because their next event was no longer kept.",
+        lambda now: now.engine.watches.lost,
     ),
     Family(
-        "watches", "gauge", (),
-        "Watches that this node serves.",
-        lambda now: _one(now.engine.watches.streams),
+        "client_connections", "Open connections of clients.", lambda now: now.node.clients.door.connections
     ),
     Family(
-        "watches_lost_total", "counter", (),
-        "Watches that ended because their next event was no longer kept.",
-        lambda now: _one(now.engine.watches.lost),
+        "client_connections_max", "How many connections of clients the node accepts.",
+        lambda now: now.node.clients.door.limits.all,
     ),
     Family(
-        "client_connections", "gauge", (),
-        "Open connections of clients.",
-        lambda now: _one(now.node.clients.connections),
-    ),
-    Family(
-        "client_connections_max", "gauge", (),
-        "How many connections of clients the node accepts.",
-        lambda now: _one(now.node.clients.clients_max),
-    ),
-    Family(
-        "client_connections_refused_total", "counter", (),
+        "client_connections_refused_total",
         "Connections of clients that were refused because there were too many.",
-        lambda now: _one(now.node.clients.refused.over_limit),
+        lambda now: now.node.clients.door.refused.over_limit,
     ),
     Family(
-        "client_connections_failed_total", "counter", (),
+        "client_connections_failed_total",
         "Connections whose other end did not show that it is a client with access.",
-        lambda now: _one(now.node.clients.refused.failed),
+        lambda now: now.node.clients.door.refused.failed,
     ),
     Family(
-        "etcd_connections", "gauge", ("address",),
-        "Open connections of clients of etcd.",
-        _of_etcd(lambda clients: clients.connections),
+        "etcd_connections", "Open connections of clients of etcd.",
+        _of_etcd(lambda counts: counts.door.connections), ("address",),
     ),
     Family(
-        "etcd_connections_max", "gauge", ("address",),
-        "How many connections of clients of etcd the address accepts.",
-        _of_etcd(lambda clients: clients.clients_max),
+        "etcd_connections_max", "How many connections of clients of etcd the address accepts.",
+        _of_etcd(lambda counts: counts.door.limits.all), ("address",),
     ),
     Family(
-        "etcd_connections_refused_total", "counter", ("address",),
+        "etcd_connections_refused_total",
         "Connections of clients of etcd that were refused because there were too many.",
-        _of_etcd(lambda clients: clients.refused.over_limit),
+        _of_etcd(lambda counts: counts.door.refused.over_limit), ("address",),
     ),
     Family(
-        "etcd_connections_failed_total", "counter", ("address",),
+        "etcd_connections_failed_total",
         "Connections to the address whose other end did not show that it is a client with access.",
-        _of_etcd(lambda clients: clients.refused.failed),
+        _of_etcd(lambda counts: counts.door.refused.failed), ("address",),
     ),
     Family(
-        "etcd_calls_unauthenticated_total", "counter", ("address",),
+        "etcd_calls_unauthenticated_total",
         "Calls of clients of etcd that were refused because the client did not show who it is.",
-        _of_etcd(lambda clients: clients.unauthenticated_calls),
+        _of_etcd(lambda counts: counts.unauthenticated_calls), ("address",),
     ),
     Family(
-        "etcd_watches", "gauge", ("address",),
-        "Watches of clients of etcd.",
-        _of_etcd(lambda clients: clients.watches),
+        "etcd_watches", "Watches of clients of etcd.", _of_etcd(lambda counts: counts.watches), ("address",)
     ),
     Family(
-        "grpc_connections", "gauge", (),
-        "Open connections to the gRPC API.",
-        _of_grpc(lambda counts: counts.connections),
+        "grpc_connections", "Open connections to the gRPC API.",
+        _of_grpc(lambda counts: counts.door.connections),
     ),
     Family(
-        "grpc_connections_max", "gauge", (),
-        "How many connections the gRPC API accepts.",
-        _of_grpc(lambda counts: counts.connections_max),
+        "grpc_connections_max", "How many connections the gRPC API accepts.",
+        _of_grpc(lambda counts: counts.door.limits.all),
     ),
     Family(
-        "grpc_connections_refused_total", "counter", (),
+        "grpc_connections_refused_total",
         "Connections to the gRPC API that were refused because there were too many.",
-        _of_grpc(lambda counts: counts.refused),
+        _of_grpc(lambda counts: counts.door.refused.over_limit),
     ),
     Family(
-        "grpc_connections_failed_total", "counter", (),
+        "grpc_connections_failed_total",
         "Connections to the gRPC API whose TLS handshake or certificate was refused.",
-        _of_grpc(lambda counts: counts.failed),
+        _of_grpc(lambda counts: counts.door.refused.failed),
     ),
     Family(
-        "grpc_calls_unauthenticated_total", "counter", (),
-        "Calls of the gRPC API without a valid token or user.",
+        "grpc_calls_unauthenticated_total", "Calls of the gRPC API without a valid token or user.",
         _of_grpc(lambda counts: counts.unauthenticated_calls),
     ),
     Family(
-        "grpc_sessions", "gauge", (),
-        "Sessions of the gRPC API that live in this node.",
+        "grpc_sessions", "Sessions of the gRPC API that live in this node.",
         _of_grpc(lambda counts: counts.sessions),
     ),
     Family(
-        "audit_lines_total", "counter", (),
-        "Lines that were written to the audit log.",
-        lambda now: [] if now.node.audit is None else _one(now.node.audit.written),
+        "audit_lines_total", "Lines that were written to the audit log.",
+        lambda now: None if now.node.audit is None else now.node.audit.written,
     ),
     Family(
-        "audit_lines_lost_total", "counter", (),
-        "Lines that could not be written to the audit log.",
-        lambda now: [] if now.node.audit is None else _one(now.node.audit.lost),
+        "audit_lines_lost_total", "Lines that could not be written to the audit log.",
+        lambda now: None if now.node.audit is None else now.node.audit.lost,
     ),
     Family(
-        "audit_failing", "gauge", (),
-        "Whether the audit log cannot be written.",
-        lambda now: [] if now.node.audit is None else _one(int(now.node.audit.is_failing)),
+        "audit_failing", "Whether the audit log cannot be written.",
+        lambda now: None if now.node.audit is None else now.node.audit.is_failing,
     ),
     Family(
-        "certificate_expires_timestamp_seconds", "gauge", ("file",),
+        "certificate_expires_timestamp_seconds",
         "When the first certificate in the file ends, in seconds since 1970.",
-        lambda now: [((file,), at_s) for file, at_s in now.node.certificates.first_ends.items()],
+        lambda now: [((file,), at_s) for file, at_s in now.node.certificates.first_ends.items()], ("file",),
     ),
     Family(
-        "certificate_refused", "gauge", (),
+        "certificate_refused",
         "Whether new certificate files cannot be used, so that the previous ones stay in use.",
-        lambda now: _one(int(now.node.certificates.is_refused)),
+        lambda now: now.node.certificates.is_refused,
+    ),
+    Family("peer_connected", "Whether this node is connected to the peer.", _connected, ("peer",)),
+    Family(
+        "peer_queue_bytes", "Bytes that wait to be sent to the peer.",
+        lambda now: [((name,), queue.queued_bytes) for name, queue in now.queues.items()], ("peer",),
+    ),
+    Family("slots", "Slots of the groups that this node leads, of 16384 in the cluster.", _slots),
+    Family(
+        "slot_moves", "Moves of slots to another group that this node works on.",
+        lambda now: len(now.engine.moves.describe()),
     ),
     Family(
-        "peer_connected", "gauge", ("peer",),
-        "Whether this node is connected to the peer.",
-        _connected,
+        "slot_moves_ended_total", "Moves of slots that this node has worked on and that are over.",
+        lambda now: now.engine.moves.ended,
     ),
     Family(
-        "peer_queue_bytes", "gauge", ("peer",),
-        "Bytes that wait to be sent to the peer.",
-        _queues,
-    ),
-    Family(
-        "slots", "gauge", (),
-        "Slots of the groups that this node leads, of 16384 in the cluster.",
-        _slots,
-    ),
-    Family(
-        "slot_moves", "gauge", (),
-        "Moves of slots to another group that this node works on.",
-        lambda now: _one(len(now.engine.moves.describe())),
-    ),
-    Family(
-        "slot_moves_ended_total", "counter", (),
-        "Moves of slots that this node has worked on and that are over.",
-        lambda now: _one(now.engine.moves.ended),
-    ),
-    Family(
-        "stopped_machines", "gauge", (),
+        "stopped_machines",
         "State machines of users that are stopped on this node because their replicas differ.",
-        lambda now: _one(now.groups.stopped_machines),
+        lambda now: now.groups.stopped_machines,
     ),
     Family(
-        "replicas_differ", "gauge", ("group", "node"),
+        "replicas_differ",
         "Always 1: the node's replica of the group differs from the others, as the group's leader has found.",
-        _differing,
+        _differing, ("group", "node"),
     ),
     Family(
-        "replica_comparisons_total", "counter", (),
-        "Groups whose replicas this node has compared, counted each time.",
-        lambda now: _one(now.engine.replica_comparisons.ended),
+        "replica_comparisons_total", "Groups whose replicas this node has compared, counted each time.",
+        lambda now: now.engine.replica_comparisons.ended,
     ),
     Family(
-        "namespaces_over_quota", "gauge", (),
-        "Namespaces that have reached their quota.",
-        lambda now: _one(0 if now.engine.cluster is None else len(reached(now.engine.cluster.settings))),
+        "namespaces_over_quota", "Namespaces that have reached their quota.",
+        lambda now: 0 if now.engine.cluster is None else len(reached(now.engine.cluster.settings)),
     ),
     Family(
-        "quota_used_ratio", "gauge", ("kind",),
+        "quota_used_ratio",
         "The part of its quota that the namespace uses which uses the most. The leader of group 0 counts it.",
-        _quota_used,
+        _quota_used, ("kind",),
     ),
     Family(
-        "last_backup_timestamp_seconds", "gauge", (),
+        "last_backup_timestamp_seconds",
         "When the last scheduled backup that succeeded was begun, in seconds since 1970; 0: there is none.",
         _last_backup,
     ),
     Family(
-        "backup_failing", "gauge", (),
-        "Whether the last scheduled backup failed or is overdue; 0 without a schedule.",
+        "backup_failing", "Whether the last scheduled backup failed or is overdue; 0 without a schedule.",
         _backup_failing,
     ),
 )
+DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
+    Family(
+        "database_role", "1 for the role of this process, 0 for the others.",
+        lambda now: [((role,), now.status["role"] == role) for role in _DATABASE_ROLES], ("role",),
+    ),
+    Family(
+        "database_usable", "Whether this process reaches the database, and may use its journal.",
+        lambda now: now.status["record"] is not None and not now.status["problem"],
+    ),
+    Family(
+        "database_standbys", "Standbys that could take over at once. Only the active process has it.",
+        lambda now: _in_role(now.status, "active", now.status["standbys"]),
+    ),
+    Family(
+        "database_lag_seconds", "The age of the oldest record that this standby lacks.",
+        lambda now: _in_role(now.status, "standby", now.status["lag_s"]),
+    ),
+    Family(
+        "database_journal_bytes", "Size of the journal in the database.",
+        lambda now: now.status["journal_bytes"],
+    ),
+    Family(
+        "database_journal_bound_bytes",
+        "The size below which the journal stays, unless a dump or a transaction holds up vacuum.",
+        lambda now: now.status["journal_bound_bytes"],
+    ),
+    Family(
+        "database_copy_bytes", "Size of the store at its last copy into the journal.",
+        lambda now: now.status["copy_bytes"],
+    ),
+    Family(
+        "database_commit_duration_seconds", "Time of this process's commits to the journal.",
+        lambda now: now.commits,
+    ),
+    Family(
+        "database_takeovers_total", "How often this process became the active one.",
+        lambda now: now.status["takeovers"],
+    ),
+    Family(
+        "database_errors_total", "Statements and attempts to connect that failed.",
+        lambda now: now.status["errors"],
+    ),
+    Family(
+        "database_needs_recover",
+        "Whether this process does not take over because the journal may lack acknowledged writes.",
+        lambda now: now.status["needs_recover"],
+    ),
+    Family(
+        "database_lost_writes",
+        "Whether a client of this active process has seen writes that the database lacks.",
+        lambda now: now.status["lost_writes"] is not None,
+    ),
+)
+"""The metrics that only processes with ``--database`` have, in every role."""
 
 
 class _Registry:
@@ -590,23 +576,21 @@ def standby_exposition(process: OnDatabase) -> Iterator[bytes]:
 
 
 def _of_database(process: OnDatabase) -> bytes:
-    now = process.describe()
-    return _encode([
-        _metric(family, [((), process.commits)] if family.read is None else family.read(now))
-        for family in DATABASE_FAMILIES
-    ])
+    now = DatabaseMeasurement(process.describe(), process.commits)
+    return _encode([_metric(family, family.read(now)) for family in DATABASE_FAMILIES])
 
 
 def _encode(metrics: Iterable[Metric]) -> bytes:
     return generate_latest(cast(CollectorRegistry, _Registry(metrics)))
 
 
-def _metric(
-    family: Family | DatabaseFamily, samples: Iterable[tuple[tuple[str, ...], float | Durations]]
-) -> Metric:
+def _metric(family: Family[T], reading: Reading) -> Metric:
     name = PREFIX + family.name
-    metric = Metric(name.removesuffix("_total"), family.help, family.type)
-    for values, value in samples:
+    kind = "histogram" if name.endswith("_duration_seconds") else "gauge"
+    metric = Metric(name.removesuffix("_total"), family.help, "counter" if name.endswith("_total") else kind)
+    if isinstance(reading, (int, float, Durations)):
+        reading = [((), reading)]
+    for values, value in reading or ():
         labels = dict(zip(family.labels, values, strict=True))
         if isinstance(value, Durations):
             _add_histogram(metric, name, labels, value)

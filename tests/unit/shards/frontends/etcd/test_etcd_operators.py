@@ -130,11 +130,11 @@ def test_probes_need_no_login(secured: Node) -> None:
             stream = client.begin("/grpc.health.v1.Health/Watch")
             stream.send(request, is_end=True)
             assert next(stream.messages()) == state
-        strangers = secured.gateway.unauthenticated_calls
+        strangers = secured.gateway.counts().unauthenticated_calls
         for method in ("Status", "MemberList"):
             with pytest.raises(Refused, match="user name is empty"):
                 client.ask(method)
-        assert secured.gateway.unauthenticated_calls == strangers + 2
+        assert secured.gateway.counts().unauthenticated_calls == strangers + 2
 
 
 def test_an_administrator_raises_and_disarms_an_alarm(secured: Node) -> None:

@@ -13,11 +13,12 @@ from quorate.router.wire.status import Database
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration, Refusal
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.database import DatabaseProcess, journal_bound
-from quorate.shards.frontends.monitoring.database_metrics import DATABASE_FAMILIES
 from quorate.shards.frontends.monitoring.health import standby_checks, standby_text
+from quorate.shards.frontends.monitoring.metrics import DATABASE_FAMILIES, DatabaseMeasurement
 from quorate.shards.frontends.monitoring.observer import Observed
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.replica.system.known_cluster import KnownCluster
+from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database import full_disk
 from quorate.shards.storage.database.growth import VACUUM_MS, Growth
 from quorate.shards.storage.database.journal import Look, Record, Report, objection
@@ -191,7 +192,8 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
         (look._replace(reports=[report("p1", seen=10)]), 1),
         (look._replace(head=HEAD._replace(timeline=0)), 0),
     ):
-        assert family.read(described(role="standby", problem=objection(changed, False))) == [((), needs)]
+        status = described(role="standby", problem=objection(changed, False))
+        assert family.read(DatabaseMeasurement(status, Durations())) == needs
 
 
 @pytest.mark.parametrize(("fields", "said"), [
