@@ -42,7 +42,6 @@ from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
 from quorate.shards.node.self_description import waits_for
 from quorate.shards.node.servers import Servers, import_servers
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, Syncer
-from quorate.shards.runtime.peers.mux import MuxTiming
 from quorate.shards.runtime.process.audit_file import AuditFile
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.shards.runtime.process.config import (
@@ -81,7 +80,7 @@ class RunningNode(NamedTuple):
 
 
 async def run_node(
-    config: NodeConfig, *, mux_timing: MuxTiming | None = None, platform: Platform | None = None,
+    config: NodeConfig, *, platform: Platform | None = None,
     task_status: trio.TaskStatus[RunningNode] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs a node until cancelled. ``task_status`` is started when the store is open and the node listens.
@@ -105,7 +104,7 @@ async def run_node(
                 credentials=credentials_of(config),
             )
             try:
-                await _run(resources, mux_timing or MuxTiming(), task_status)
+                await _run(resources, task_status)
             except (NodeRemoved, BaseExceptionGroup) as error:
                 removed = reason_to_stop(error)
                 if isinstance(removed, NodeRemoved):
@@ -130,12 +129,10 @@ async def prepare_node(config: NodeConfig, network: Network) -> None:
         await check_ports(config, network)
 
 
-async def _run(
-    resources: Resources, mux_timing: MuxTiming, task_status: trio.TaskStatus[RunningNode]
-) -> None:
+async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:
     config, platform, storage = resources.config, resources.platform, resources.storage
     identity = await find_identity(config, platform, storage.directory, resources.credentials)
-    parts = Parts(resources, identity, mux_timing)
+    parts = Parts(resources, identity)
     servers = Servers(parts)
     parts.description.begin(servers.measured)
     async with listening(endpoints_of(config), platform.network) as listeners:

@@ -65,7 +65,7 @@ class Resources(NamedTuple):
 class Parts:
     """The parts that every node has. Building them loads the store, but starts no task and opens no port."""
 
-    def __init__(self, resources: Resources, identity: Identity, mux_timing: MuxTiming) -> None:
+    def __init__(self, resources: Resources, identity: Identity) -> None:
         """Raises :class:`StartError`."""
         config, platform, storage = resources.config, resources.platform, resources.storage
         self.resources: Final = resources
@@ -88,7 +88,7 @@ class Parts:
         )
         self._has_peers = True
         self.mux: Final = Mux(
-            config.name, identity.peer_addresses(config), self.peers, platform.random, mux_timing,
+            config.name, identity.peer_addresses(config), self.peers, platform.random, MuxTiming(),
             network=platform.network, poller=resources.poller, credentials=resources.credentials,
             announces_address=identity.may_have_new_address(self.engine.shard_map),
         )

@@ -10,7 +10,7 @@ import trio
 
 from quorate.router.links.poller import SystemPoller
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.frontends.etcd.serving.dialect import ETCD
+from quorate.shards.frontends.etcd.gateway import ETCD
 from quorate.shards.frontends.etcd.serving.json_calls import JsonCalls
 from quorate.shards.frontends.gate.connection_limits import GREETING_S, ClientLimits
 from quorate.shards.frontends.gate.door import Door

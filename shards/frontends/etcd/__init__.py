@@ -1,6 +1,6 @@
 """Serves clients of etcd. Nothing here is imported unless a node serves the etcd API.
 
-- ``serving/``: etcd's part of the port; ``wire/``: etcd's messages
+- ``serving/``: etcd's interface as JSON; ``wire/``: etcd's messages
 - ``services/``: one file for each of etcd's services; ``watching/``: its watches
 - ``gateway.py``: an address, and what each of its callers uses of a key space (``space.py``)
 - ``logins.py``: who the callers are, and what they may do

@@ -27,7 +27,7 @@ from quorate.shards.frontends.etcd.client_limits import CALLER, ClientUsage
 from quorate.shards.frontends.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.frontends.etcd.leaders import Leaders, no_leader
 from quorate.shards.frontends.etcd.local_view import LocalView
-from quorate.shards.frontends.etcd.logins import BACKUP, Logins
+from quorate.shards.frontends.etcd.logins import BACKUP, Logins, translated
 from quorate.shards.frontends.etcd.services import keys, leases
 from quorate.shards.frontends.etcd.services.alarms import ACTIVATE, GET, Alarm, Alarms
 from quorate.shards.frontends.etcd.services.candidates import Lines
@@ -38,7 +38,6 @@ from quorate.shards.frontends.etcd.services.probes import Probes
 from quorate.shards.frontends.etcd.services.renewals import Renewals
 from quorate.shards.frontends.etcd.services.snapshots import Snapshots
 from quorate.shards.frontends.etcd.services.unserved import UNSERVED, Unserved
-from quorate.shards.frontends.etcd.serving.dialect import ETCD
 from quorate.shards.frontends.etcd.serving.json_calls import JsonCalls
 from quorate.shards.frontends.etcd.space import REQUEST_S, KeySpace
 from quorate.shards.frontends.etcd.watching.feed import Feed
@@ -52,9 +51,11 @@ from quorate.shards.frontends.etcd.wire.refusals import (
     failure_of,
     refusal,
 )
+from quorate.shards.frontends.etcd.wire.weights import Weight, check_parts
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import LOCAL_CALLER
 from quorate.shards.frontends.grpc.calls import Failure, Peer
+from quorate.shards.frontends.grpc.dialect import Dialect
 from quorate.shards.frontends.grpc.link import Direct, Link
 from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
 from quorate.shards.frontends.grpc.port import Port
@@ -80,6 +81,18 @@ LATE_S: Final = 1.0
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """Returns the fields of its answer, or the encoded answer."""
+
+
+def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
+    weight = Weight(path, message)
+    return weight.entries, weight.is_local
+
+
+ETCD: Final = Dialect(
+    "etcd", stopped=STOPPED, overloaded=TOO_MANY_REQUESTS, urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
+    weigh=_weigh, refuse=translated, check=check_parts, direct_read=b"/etcdserverpb.KV/Range",
+    may_use_tls_1_2=True, has_silent_streams=True,
+)
 
 
 class _Session:
@@ -154,7 +167,7 @@ class Gateway:
         self._lack = ""
         """Why the cluster refuses to create the key space."""
         self._probes: Final = Probes(
-            int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, ready=self._ready,
+            self._view, self._cluster, self._alarms, self._leaders, ready=self._ready,
             watches=lambda: self._usage.watches,
         )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
@@ -396,30 +409,28 @@ class Gateway:
 
     def _unary(self) -> Mapping[bytes, Unary]:
         cluster, found = self._cluster, dict[bytes, Unary]()
-        for path, request, response, method in (
-            ("KV/Range", "Range", "Range", _of_space(keys.read_range)),
-            ("KV/Put", "Put", "Put", _of_space(keys.put)),
-            ("KV/DeleteRange", "DeleteRange", "DeleteRange", _of_space(keys.delete_range)),
-            ("KV/Txn", "Txn", "Txn", _of_space(partial(keys.transact, width_max=self._settings.max_txn_ops))),
-            ("KV/Compact", "Compaction", "Compaction", _of_space(keys.compact)),
-            ("Lease/LeaseGrant", "LeaseGrant", "LeaseGrant", partial(_grant, self._node.engine)),
-            ("Lease/LeaseRevoke", "LeaseRevoke", "LeaseRevoke", _of_space(leases.revoke)),
-            ("Lease/LeaseTimeToLive", "LeaseTimeToLive", "LeaseTimeToLive", _of_space(leases.time_to_live)),
-            ("Lease/LeaseLeases", "LeaseLeases", "LeaseLeases", _of_space(leases.leases)),
-            ("Maintenance/Defragment", "Defragment", "Defragment", _of_space(cluster.defragment)),
-            ("Maintenance/Hash", "Hash", "Hash", _of_space(cluster.hash_of_all)),
-            ("Maintenance/HashKV", "HashKV", "HashKV", _of_space(cluster.hash_of_keys)),
-        ):
-            found[f"/etcdserverpb.{path}".encode()] = self._served(request, response, method)
         for path, method in (
-            ("v3lockpb.Lock/Lock", _of_queues("lock")), ("v3lockpb.Lock/Unlock", _of_queues("unlock")),
+            ("etcdserverpb.KV/Range", _of_space(keys.read_range)),
+            ("etcdserverpb.KV/Put", _of_space(keys.put)),
+            ("etcdserverpb.KV/DeleteRange", _of_space(keys.delete_range)),
+            ("etcdserverpb.KV/Txn", _of_space(partial(keys.transact, width_max=self._settings.max_txn_ops))),
+            ("etcdserverpb.KV/Compact", _of_space(keys.compact)),
+            ("etcdserverpb.Lease/LeaseGrant", partial(_grant, self._node.engine)),
+            ("etcdserverpb.Lease/LeaseRevoke", _of_space(leases.revoke)),
+            ("etcdserverpb.Lease/LeaseTimeToLive", _of_space(leases.time_to_live)),
+            ("etcdserverpb.Lease/LeaseLeases", _of_space(leases.leases)),
+            ("etcdserverpb.Maintenance/Defragment", _of_space(cluster.defragment)),
+            ("etcdserverpb.Maintenance/Hash", _of_space(cluster.hash_of_all)),
+            ("etcdserverpb.Maintenance/HashKV", _of_space(cluster.hash_of_keys)),
+            ("v3lockpb.Lock/Lock", _of_queues("lock")),
+            ("v3lockpb.Lock/Unlock", _of_queues("unlock")),
             ("v3electionpb.Election/Campaign", _of_queues("campaign")),
             ("v3electionpb.Election/Proclaim", _of_queues("proclaim")),
             ("v3electionpb.Election/Leader", _of_queues("leader")),
             ("v3electionpb.Election/Resign", _of_queues("resign")),
         ):
             name = path.rpartition("/")[2]
-            found[f"/{path}".encode()] = self._served(name, name, method, waits=name in ("Lock", "Campaign"))
+            found[f"/{path}".encode()] = self._served(name, method, waits=name in ("Lock", "Campaign"))
         found[b"/etcdserverpb.Cluster/MemberList"] = self._members
         found[b"/etcdserverpb.Maintenance/Status"] = self._status
         found[b"/etcdserverpb.Maintenance/Alarm"] = self._alarm
@@ -428,9 +439,10 @@ class Gateway:
         found[b"/etcdserverpb.Auth/AuthStatus"] = self._tell_auth
         return found
 
-    def _served(self, request: str, response: str, method: Method, *, waits: bool = False) -> Unary:
+    def _served(self, name: str, method: Method, *, waits: bool = False) -> Unary:
         """``waits``: the call may wait for long, so it ends when its caller may not write any more."""
-        asked, told = f"{request}Request", f"{response}Response"
+        stem = "Compaction" if name == "Compact" else name  # All other messages are named after the method.
+        asked, told = f"{stem}Request", f"{stem}Response"
 
         async def serve(peer: Peer, data: bytes) -> bytes:
             message = request_of(asked, data)

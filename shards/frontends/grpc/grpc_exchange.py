@@ -30,7 +30,6 @@ class GrpcExchange:
         call.take, call.drained, call.leave = self.take, self._drain.wake, self._leave
 
     async def receive(self) -> bytes | None:
-        """Returns the client's next message; None: it sends no more."""
         await self._pace.keep(self)
         while not self._received:
             if self._has_ended:

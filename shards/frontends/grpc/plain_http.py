@@ -199,7 +199,6 @@ class PlainHttp:
         return True
 
     def consumed(self, call: Call, size: int) -> None:
-        """So many bytes of the body are done with, so the client may send more."""
         call.held -= size
 
     def _end_cycle(self) -> None:
@@ -227,7 +226,6 @@ class PlainHttp:
         return b"".join(parts)
 
     def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
-        """Begins the answer. ``length`` is -1 if it is not known."""
         call.has_begun = True
         if not call.is_over and self._socket is None:
             size = (b"transfer-encoding", b"chunked") if length < 0 else (b"content-length", b"%d" % length)
@@ -251,7 +249,6 @@ class PlainHttp:
         call.unsent_bytes = self._out_bytes
 
     def end(self, call: Call) -> None:
-        """Ends the answer."""
         if call.is_over:
             return
         call.is_over = True

@@ -64,17 +64,16 @@ class _Client:
 
 @uninterrupted
 class Port:
-    """All connections of clients to one address."""
+    """All connections of clients to one address. Their links call it as their ``Tasks``."""
 
     def __init__(
         self, dialect: Dialect, door: Door, unary: Mapping[bytes, Unary],
         streaming: Mapping[bytes, Streaming], *, direct: Mapping[bytes, Direct] | None = None,
-        http: Http | None = None, plain: Plain | None = None, transfer: Transfer = SYSTEM,
-        poller: Poller | None = None, unread_s: float = UNREAD_S,
+        http: Http | None = None, plain: Plain | None = None, poller: Poller | None = None,
+        unread_s: float = UNREAD_S,
     ) -> None:
         """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
-        should offer the protocol ``h2``. ``transfer`` reads and writes connections, and ``poller`` polls
-        them."""
+        should offer the protocol ``h2``. ``poller`` polls the connections."""
         self.door: Final = door
         self._unary: Final = unary
         self._streaming: Final = streaming
@@ -83,7 +82,6 @@ class Port:
         self._plain: Final = plain
         self._dialect: Final = dialect
         self._what: Final = f"a connection to the port for {dialect.name}"
-        self._transfer: Final = transfer
         self._poller: Final = poller
         self._unread_s: Final = unread_s
         self.unauthenticated_calls = 0
@@ -103,7 +101,7 @@ class Port:
     ) -> None:
         """Serves until cancelled. Closes ``listeners``."""
         entrance = Entrance(
-            self._serve, lambda denial: encode_refusal(denial.text), self._transfer, self._poller,
+            self._serve, lambda denial: encode_refusal(denial.text), SYSTEM, self._poller,
             self._dialect.may_use_tls_1_2,
         )
         async with trio.open_nursery() as nursery:
@@ -165,7 +163,6 @@ class Port:
     now = staticmethod(trio.current_time)
 
     def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
-        """Starts a task that answers a call."""
         unary = self._unary.get(call.path)
         streaming = self._streaming.get(call.path)
         client = self._open.get(link)
@@ -186,7 +183,6 @@ class Port:
             link.connection.fail(call, Status.UNIMPLEMENTED, text)
 
     def is_streaming(self, call: Call) -> bool:
-        """Whether a call is one with many messages."""
         return call.path in self._streaming
 
     async def _run(self, link: Link, call: Call, work: Callable[[], Awaitable[None]]) -> None:
@@ -213,7 +209,6 @@ class Port:
         link.flush()
 
     def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
-        """Starts a task that answers a request with JSON, of whose body a piece has come."""
         client = self._open.get(link)
         if client is not None:
             assert self._plain is not None, "a dialect without no_http needs it"
@@ -246,7 +241,6 @@ class Port:
         link.connection.end(exchange.call)
 
     def send_soon(self, link: Link) -> None:
-        """Calls :meth:`Link.push` when other work of the moment is done."""
         self._ready.append(link)
         if self._sender is not None:
             sender, self._sender = self._sender, None
@@ -292,7 +286,6 @@ class Port:
         link.is_draining = False
 
     def resume(self, link: Link) -> None:
-        """Reads from a link again that was paused."""
         self._start(self._resume, link, end=partial(self._close, link))
 
     async def _resume(self, link: Link) -> None:
@@ -300,7 +293,6 @@ class Port:
             self._receive(link)
 
     def finished(self, link: Link) -> None:
-        """The connection has nothing more to do."""
         self._close(link)
 
     # --- The gate -------------------------------------------------------------------------------------------
@@ -349,7 +341,6 @@ class Port:
             client.link.admit()
 
     def note_refusal(self, link: Link, peer: Peer) -> None:
-        """Records that a call is refused before its method has begun."""
         client = self._open.get(link)
         found = None if client is None else self._look(client, peer)
         if isinstance(found, Denial):
@@ -357,7 +348,6 @@ class Port:
             self.door.gate.refuse(peer.caller, found, token=peer.token)
 
     def weigh(self, link: Link, size: int) -> None:
-        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
         client = self._open.get(link)
         if client is not None:
             self.door.weigh(client.visit, size)

@@ -7,6 +7,7 @@ made only when a client asks for the metrics, a family at a time, so that no pau
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from types import SimpleNamespace
 from typing import Final, Generic, NamedTuple, TypeVar, cast
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -44,20 +45,6 @@ _DATABASE_ROLES: Final = ("active", "standby", "loading")
 class Groups:
     """Sums over the groups of a node. One pass over the groups serves several metrics."""
 
-    __slots__ = (
-        "apply_lag",
-        "lag",
-        "leaderless",
-        "led",
-        "log_entries",
-        "queued",
-        "roles",
-        "sessions",
-        "state_bytes",
-        "stopped_machines",
-        "waiting",
-    )
-
     def __init__(self, node: NodeId, groups: Mapping[GroupId, GroupDriver]) -> None:
         self.roles: Final[dict[str, int]] = dict.fromkeys(ROLES.values(), 0)
         self.lag: Final[dict[int, int]] = {}
@@ -89,8 +76,6 @@ class Groups:
 
 class Measurement:
     """One reading of the metrics."""
-
-    __slots__ = ("engine", "groups", "health", "names", "node", "queues")
 
     def __init__(self, node: MeasuredNode, health: Sequence[Reason]) -> None:
         self.health: Final = health
@@ -542,19 +527,6 @@ DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
 """The metrics that only processes with ``--database`` have, in every role."""
 
 
-class _Registry:
-    """Hands metrics to the library's encoder."""
-
-    __slots__ = ("_metrics",)
-
-    def __init__(self, metrics: Iterable[Metric]) -> None:
-        self._metrics: Final = metrics
-
-    def collect(self) -> Iterable[Metric]:
-        """Called by the encoder."""
-        return self._metrics
-
-
 def exposition(node: MeasuredNode, health: Sequence[Reason] = ()) -> Iterator[bytes]:
     """Yields the metrics as text, a family at a time. Other work may be done in between. ``health``: the
     reasons of the cluster's verdict."""
@@ -581,7 +553,8 @@ def _of_database(process: OnDatabase) -> bytes:
 
 
 def _encode(metrics: Iterable[Metric]) -> bytes:
-    return generate_latest(cast(CollectorRegistry, _Registry(metrics)))
+    # The encoder wants a registry, but only calls its ``collect``.
+    return generate_latest(cast(CollectorRegistry, SimpleNamespace(collect=lambda: metrics)))
 
 
 def _metric(family: Family[T], reading: Reading) -> Metric:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -33,6 +34,7 @@ from quorate.shards.runtime.process.config import NodeConfig, NodeFailed, StartE
 
 Failed = Callable[[StartError | NodeFailed], object]
 """Called with the error of a node that cannot start, or that had to stop."""
+ClientOf = Callable[["LocalNode"], AbstractAsyncContextManager[Client]]
 GROUPS: Final = 4
 """Default number of data groups. An embedded node uses one CPU at most."""
 GROUPS_MAX: Final = SLOTS
@@ -77,22 +79,19 @@ def embedded(
     )
     if tracing is not None:
         tracer_of(tracing)
-    return EmbeddedBlock(config, session_timeout, namespace, name, tracing)
+    client_of = partial(
+        local_client, session_timeout=session_timeout, namespace=namespace, name=name, tracing=tracing
+    )
+    return EmbeddedBlock(config, client_of)
 
 
 @uninterrupted
 class EmbeddedBlock(AbstractAsyncContextManager[Client]):
     """The block of an embedded node and its client."""
 
-    def __init__(
-        self, config: NodeConfig, session_timeout: float, namespace: str, name: str | None,
-        tracing: float | None,
-    ) -> None:
+    def __init__(self, config: NodeConfig, client_of: ClientOf) -> None:
         self._config: Final = config
-        self._session_timeout: Final = session_timeout
-        self._namespace: Final = namespace
-        self._name: Final = name
-        self._tracing: Final = tracing
+        self._client_of: Final = client_of
         self._block: AbstractAsyncContextManager[Client] | None = None
         self.failed: Failed | None = None
         """Under trio: called with the node's error before the block is cancelled."""
@@ -102,12 +101,6 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
             raise RuntimeError("this block was entered before; call quorate.embedded again")
         self._block = for_any_task(_NodeAndClient(self._config, self.failed, self._client_of))
         return await self._block.__aenter__()
-
-    def _client_of(self, node: LocalNode) -> AbstractAsyncContextManager[Client]:
-        return local_client(
-            node, session_timeout=self._session_timeout, namespace=self._namespace, name=self._name,
-            tracing=self._tracing,
-        )
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -132,10 +125,7 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
 class _NodeAndClient(AbstractAsyncContextManager[Client]):
     """Starts a node and then its client, and ends them in the other order."""
 
-    def __init__(
-        self, config: NodeConfig, failed: Failed | None,
-        client_of: Callable[[LocalNode], AbstractAsyncContextManager[Client]],
-    ) -> None:
+    def __init__(self, config: NodeConfig, failed: Failed | None, client_of: ClientOf) -> None:
         self._config: Final = config
         self._failed: Final = failed
         self._client_of: Final = client_of

@@ -1,23 +1,20 @@
 """How a new node gets into a cluster: it asks members until one has had group 0 admit it.
 
-:func:`ask_to_join` is the new node's part, and :class:`Admitting` that of the member. The exchange may be
+:func:`ask_to_join` is the new node's part, and ``Peers.admit`` that of the member. The exchange may be
 repeated at any time: a store that the cluster knows gets the same ids again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Sequence
 from functools import partial
 from random import Random
-from typing import Final, Protocol
+from typing import Final
 
 import trio
 
 from quorate.primitives.backoff import Pauses
-from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.wire.codec import unpack
-from quorate.primitives.wire.ids import NodeId
-from quorate.raftgroup.types import ReplicaId
+from quorate.primitives.errors import ProtocolError
 from quorate.router.links.dialing import NO_ANSWER, plain_reason
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import Network
@@ -25,13 +22,10 @@ from quorate.router.links.tlslink import dial_secured
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.logs import log
 from quorate.shards.replica.messages.wire import PeerFrameKind, frame
-from quorate.shards.replica.system.records import admit_record
-from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.runtime.peers.handshake import (
     FOUNDING_BYTES_MAX,
     HANDSHAKE_S,
     Hello,
-    PeerRefused,
     Refusal,
     RefusalCode,
     decode_hello,
@@ -42,21 +36,15 @@ from quorate.shards.runtime.peers.link import Frames
 from quorate.shards.runtime.peers.membership import (
     Admission,
     JoinRequest,
-    admission,
     decode_admission,
     encode_request,
     objection_to_asking,
-    objection_to_joining,
-    objection_to_taking_name,
 )
-from quorate.shards.runtime.process.cluster_access import ask_system_group
 from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, address_text
 
 CONNECT_S: Final = 2.0
 PAUSE_S_MAX: Final = 1.0
-ADMIT_S: Final = 4.0
-"""The longest time in which a member tries to have a node admitted. The node then asks again."""
-_RETRY_S: Final = 0.1
+RETRY_S: Final = 0.1
 _OLDER_RELEASE: Final = "unknown purpose"
 """In the refusal of a release that cannot admit nodes."""
 
@@ -68,7 +56,7 @@ async def ask_to_join(
     """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
     None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if
     it has removed it."""
-    pauses = Pauses(_RETRY_S, PAUSE_S_MAX)
+    pauses = Pauses(RETRY_S, PAUSE_S_MAX)
     logged: set[str] = set()
     while True:
         for address in members:
@@ -138,52 +126,3 @@ async def _converse(link: SocketLink, hello: Hello, request: JoinRequest) -> Adm
         text = "the cluster runs a release that cannot admit nodes: upgrade it first"
         return Refusal(RefusalCode.STOP, text)
     return refusal
-
-
-class SystemGroup(Protocol):
-    """The part of the engine that :class:`Admitting` uses."""
-
-    @property
-    def cluster(self) -> ClusterState | None:
-        """The cluster's state as this node knows it."""
-
-    def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
-        """Asks group 0 to log a record. ``answered`` gets the code and the result."""
-
-
-class Admitting:
-    """Asks group 0 to admit the nodes that ask this one."""
-
-    def __init__(
-        self, engine: SystemGroup, connected: Callable[[], Set[NodeId]], wake: Callable[[], None]
-    ) -> None:
-        """``connected`` returns this node and its connected peers. ``wake`` tells the engine's driver that
-        there is something in the inbox."""
-        self._connected: Final = connected
-        self._engine: Final = engine
-        self._wake: Final = wake
-
-    async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
-        """Admits the node. Raises :class:`PeerRefused`."""
-        refusal = objection_to_joining(self._engine.cluster, hello)
-        if refusal is not None:
-            raise PeerRefused(refusal)
-        record = admit_record(
-            hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
-            labels=request.labels,
-        )
-        with trio.move_on_after(ADMIT_S):
-            while True:
-                state = self._engine.cluster
-                refusal = None if state is None else objection_to_taking_name(state, hello, self._connected())
-                if refusal is not None:
-                    raise PeerRefused(refusal)
-                code, result = await ask_system_group(self._engine.propose, self._wake, record)
-                state = self._engine.cluster
-                if code == Code.OK and state is not None:
-                    node, replica = unpack(result)
-                    return admission(state, NodeId(node), ReplicaId(replica))
-                if code == Code.CONDITION:
-                    raise PeerRefused(Refusal(RefusalCode.STOP, result.decode()))
-                await trio.sleep(_RETRY_S)
-        raise PeerRefused(Refusal(RefusalCode.DISCONNECT, "no leader of group 0 can be reached"))

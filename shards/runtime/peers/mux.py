@@ -197,10 +197,7 @@ class Mux:
 
     def drop(self, name: str, reason: str) -> None:
         """Closes the connection of a peer that broke the protocol."""
-        peer = self._connected.get(name)
-        if peer is not None:
-            peer.link.send(encode_refused(Refusal(RefusalCode.DISCONNECT, reason)))
-            peer.end(reason)
+        self.refuse(name, Refusal(RefusalCode.DISCONNECT, reason))
 
     def is_peer(self, host: str) -> bool:
         """Whether another node is connected from this host."""
@@ -408,7 +405,7 @@ class Mux:
         except LinkLost as lost:
             self._log_once(host, f"{host} closed the connection during the handshake: {lost}")
         except ProtocolError as error:
-            link.send(encode_refused(Refusal(RefusalCode.DISCONNECT, str(error))))
+            link.send(_encode_disconnect(str(error)))
             log.warning("peer connection refused", host=host, reason=str(error))
         except PeerRefused as refused:
             if not refused.by_peer:

@@ -9,13 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
-from quorate.primitives.errors import ProtocolError
+import trio
+
+from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import NodeId
+from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import ShardMap
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.placement import InitialCluster
+from quorate.shards.replica.system.records import admit_record
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.bootstrap import Compatibility, Founder, Joined, Statement, encode_statement
@@ -27,9 +32,20 @@ from quorate.shards.runtime.peers.handshake import (
     Refusal,
     RefusalCode,
 )
-from quorate.shards.runtime.peers.joining import Admitting
-from quorate.shards.runtime.peers.membership import Admission, JoinRequest, objection_to_member
+from quorate.shards.runtime.peers.joining import RETRY_S
+from quorate.shards.runtime.peers.membership import (
+    Admission,
+    JoinRequest,
+    admission,
+    objection_to_joining,
+    objection_to_member,
+    objection_to_taking_name,
+)
+from quorate.shards.runtime.process.cluster_access import ask_system_group
 from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, text_address
+
+ADMIT_S: Final = 4.0
+"""The longest time in which a member tries to have a node admitted. The node then asks again."""
 
 
 class EnginePort(Protocol):
@@ -97,7 +113,7 @@ class _Peer:
 
 
 class Peers:
-    """The peers of one node."""
+    """The peers of one node. The multiplexer calls it as its ``Owner``."""
 
     def __init__(
         self, founder: Founder | Joined, engine: EnginePort, *, name: str, store_id: bytes, boot_id: bytes,
@@ -115,7 +131,6 @@ class Peers:
         """While this node replays group 0's log, a name may stand for an earlier node that had it."""
         self.names: Final = {node: peer for peer, node in node_ids.items()}
         """The names of this node and its peers."""
-        self._admitting: Final = Admitting(engine, self._connected_ids, wake)
         self._clock: Final = clock
         self._wake: Final = wake
         self._started_ms = clock.monotonic_ms()
@@ -126,7 +141,6 @@ class Peers:
 
     @property
     def formed(self) -> bool:
-        """Whether this node's cluster has formed."""
         return self._founder.formed
 
     @property
@@ -136,11 +150,7 @@ class Peers:
         names = self._node_ids if shard_map is None else [info.name for info in shard_map.nodes.values()]
         return sorted(name for name in names if name != self._name and name not in self._connected)
 
-    def _connected_ids(self) -> set[NodeId]:
-        return {self._node, *(peer.node for peer in self._connected.values())}
-
     def hello(self, purpose: int, expected: str) -> Hello:
-        """This node's HELLO or WELCOME."""
         cluster_id = self._cluster_id
         return Hello(
             PEER_VERSION, purpose, self._name, expected, store_id=self._store_id, boot_id=self._boot_id,
@@ -155,7 +165,6 @@ class Peers:
         return self._founder.cluster_id if shard_map is None else shard_map.cluster_id
 
     def statement(self) -> bytes:
-        """This node's FOUNDING frame."""
         return encode_statement(self._founder.statement(self._age_ms))
 
     def check(self, hello: Hello, theirs: Statement) -> None:
@@ -182,8 +191,29 @@ class Peers:
         return bool(hello.node and hello.cluster_id and self._cluster_id)
 
     async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
-        """Asks the cluster to admit a node. Raises :class:`PeerRefused`."""
-        return await self._admitting.admit(hello, request)
+        refusal = objection_to_joining(self._engine.cluster, hello)
+        if refusal is not None:
+            raise PeerRefused(refusal)
+        record = admit_record(
+            hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
+            labels=request.labels,
+        )
+        with trio.move_on_after(ADMIT_S):
+            while True:
+                state = self._engine.cluster
+                connected = {self._node, *(peer.node for peer in self._connected.values())}
+                refusal = None if state is None else objection_to_taking_name(state, hello, connected)
+                if refusal is not None:
+                    raise PeerRefused(refusal)
+                code, result = await ask_system_group(self._engine.propose, self._wake, record)
+                state = self._engine.cluster
+                if code == Code.OK and state is not None:
+                    node, replica = unpack(result)
+                    return admission(state, NodeId(node), ReplicaId(replica))
+                if code == Code.CONDITION:
+                    raise PeerRefused(Refusal(RefusalCode.STOP, result.decode()))
+                await trio.sleep(RETRY_S)
+        raise PeerRefused(Refusal(RefusalCode.DISCONNECT, "no leader of group 0 can be reached"))
 
     def refused(self, refusal: Refusal) -> PeerRefused:
         """Another node has refused this one. Returns the error to raise. Raises :class:`StartError` or
@@ -211,14 +241,12 @@ class Peers:
         self._receive(name, theirs)
 
     def peer_sections(self, name: str, payload: bytes) -> None:
-        """A frame of sections arrived."""
         peer = self._connected[name]
         if peer.is_reported:
             self._engine.peer_sections(peer.node, payload)
             self._wake()
 
     def peer_congested(self, name: str, is_congested: bool) -> None:
-        """Too many answers wait for a connection, or no longer."""
         peer = self._connected.get(name)
         if peer is not None and peer.is_reported:
             self._engine.peer_congested(peer.node, is_congested)

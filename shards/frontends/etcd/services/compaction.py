@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
 import trio
 
@@ -31,17 +31,6 @@ AGE_S_MAX: Final = 60.0
 _MARKS: Final = 10
 _LOOKS_OF_OTHERS: Final = 4
 """A node that does not lead compacts what has been due for so many looks."""
-
-
-class Policy(Protocol):
-    """Decides which revisions to keep."""
-
-    @property
-    def look_s(self) -> float:
-        """The time between two calls of :meth:`due`."""
-
-    async def due(self, revision: int) -> int:
-        """The oldest revision to keep, if ``revision`` is the present one; 0: all."""
 
 
 class ByNumber:
@@ -75,7 +64,6 @@ class ByAge:
         self._is_failing = False
 
     async def due(self, revision: int) -> int:
-        """See :meth:`Policy.due`."""
         now_s, marks = trio.current_time(), self._marks
         if revision > (marks[-1][0] if marks else self._due) and (
             not marks or now_s >= marks[-1][1] + self._kept_s / _MARKS
@@ -114,6 +102,10 @@ class ByAge:
         new = self._file.with_name(f"{self._file.name}.new")
         new.write_text(text)
         new.replace(self._file)
+
+
+Policy = ByNumber | ByAge
+"""Call ``due`` with the present revision every ``look_s``. It returns the oldest revision to keep; 0: all."""
 
 
 def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) -> Policy | None:

@@ -27,7 +27,6 @@ from quorate.shards.frontends.grpc.calls import Failure
 
 
 async def read_range(space: KeySpace, request: Message) -> bytes:
-    """``Range``"""
     if not request.key:
         raise refusal(Refusal.EMPTY_KEY)
     asked = read_of(request)
@@ -38,7 +37,6 @@ async def read_range(space: KeySpace, request: Message) -> bytes:
 
 
 async def put(space: KeySpace, request: Message) -> bytes:
-    """``Put``"""
     try:
         revision, outcome = await space.transact(EtcdTransaction(then=(put_of(request),)))
     except Failure as failure:
@@ -50,7 +48,6 @@ async def put(space: KeySpace, request: Message) -> bytes:
 
 
 async def delete_range(space: KeySpace, request: Message) -> bytes:
-    """``DeleteRange``"""
     revision, outcome = await space.transact(EtcdTransaction(then=(delete_of(request),)))
     answer = Answer()
     return await answer.joined(await answer.delete(space.header(revision), outcome.results[0]))
@@ -106,7 +103,6 @@ def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
 
 
 async def compact(space: KeySpace, request: Message) -> Fields:
-    """``Compact``"""
     if request.revision < 0:
         raise refusal(Refusal.COMPACTED)
     answer = await space.command(Op.COMPACT, [request.revision])

@@ -60,7 +60,6 @@ async def has_lease(space: KeySpace, lease: int) -> bool:
 
 
 async def time_to_live(space: KeySpace, request: Message) -> Fields:
-    """``LeaseTimeToLive``"""
     lease: int = request.ID
     state = await space.state()
     answer = await space.query(QueryOp.LEASE, [lease]) if lease else None
@@ -76,7 +75,6 @@ async def time_to_live(space: KeySpace, request: Message) -> Fields:
 
 
 async def leases(space: KeySpace, request: Message) -> Fields:
-    """``LeaseLeases``"""
     state = await space.state()
     ids = await read_leases(space.query)
     found: list[bytes] = []

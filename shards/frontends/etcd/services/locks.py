@@ -142,27 +142,23 @@ class Queues:
     # --- Lock -----------------------------------------------------------------------------------------
 
     async def lock(self, request: Message) -> Fields:
-        """``Lock``"""
         place = await self._enter(request.name, request.lease, None)
         revision = await self._take_turn(request.name, place)
         return {"header": self._space.header(revision), "key": place.key}
 
     async def unlock(self, request: Message) -> Fields:
-        """``Unlock``"""
         revision, _ = await self._space.transact(EtcdTransaction(then=(EtcdDelete(request.key),)))
         return {"header": self._space.header(revision)}
 
     # --- Election -------------------------------------------------------------------------------------
 
     async def campaign(self, request: Message) -> Fields:
-        """``Campaign``"""
         place = await self._enter(request.name, request.lease, request.value)
         revision = await self._take_turn(request.name, place)
         leader = {"name": request.name, "key": place.key, "rev": place.created, "lease": place.lease}
         return {"header": self._space.header(revision), "leader": leader}
 
     async def proclaim(self, request: Message) -> Fields:
-        """``Proclaim``"""
         leader = _leader_key(request)
         put = EtcdPut(leader.key, request.value, leader.lease)
         revision, outcome = await self._space.transact(
@@ -173,13 +169,11 @@ class Queues:
         return {"header": self._space.header(revision)}
 
     async def resign(self, request: Message) -> Fields:
-        """``Resign``"""
         leader = _leader_key(request)
         revision, _ = await self._space.transact(_leaving(_created_at(leader.key, leader.rev)))
         return {"header": self._space.header(revision)}
 
     async def leader(self, request: Message) -> Fields:
-        """``Leader``"""
         found = await self._space.range(EtcdRange(*below(request.name)))
         if not found.page.entries:
             raise Failure(Status.UNKNOWN, NO_LEADER)
@@ -187,7 +181,6 @@ class Queues:
         return {"header": self._space.header(found.revision), "kv": encode_entry(entry)}
 
     async def observe(self, exchange: Exchange) -> None:
-        """``Observe``"""
         name: bytes = decode("LeaderRequest", await exchange.receive() or b"").name
         await Observer(name, self._lines.feed, exchange).run(self._space)
 

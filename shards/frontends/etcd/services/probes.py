@@ -37,11 +37,11 @@ class Probes:
     """The health of one port."""
 
     def __init__(
-        self, node: int, view: LocalView, cluster: Cluster, alarms: Alarms, leaders: Leaders,
+        self, view: LocalView, cluster: Cluster, alarms: Alarms, leaders: Leaders,
         ready: trio.Event, watches: Callable[[], int],
     ) -> None:
         """``ready`` is set when the port serves the key space. ``watches`` counts the open ones."""
-        self._node: Final = node
+        self._node: Final = view.headers.member
         self._view: Final = view
         self._cluster: Final = cluster
         self._alarms: Final = alarms

@@ -1,5 +1,1 @@
-"""Adapts the server of ``shards/frontends/grpc/`` to etcd's clients.
-
-- ``dialect.py``: etcd's words and limits
-- ``json_calls.py``: etcd's interface as JSON; ``plain_requests.py``: such a request, as its task sees it
-"""
+"""Serves etcd's interface as JSON: ``json_calls.py`` answers the requests of ``plain_requests.py``."""

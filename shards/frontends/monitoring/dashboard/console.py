@@ -77,8 +77,7 @@ class Console:
         """Runs until cancelled. It does nothing before the first request."""
         await self._wanted.wait()
         try:
-            name = f"dashboard of {self._node.name}"
-            async with attach([self._address], partial(self._dial, LOCAL_CALLER), name=name) as client:
+            async with self.acting(LOCAL_CALLER) as client:
                 self._client = client
                 self._opened.set()
                 await self._watch(client)

@@ -17,7 +17,6 @@ from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.engine.balancing.rules import Rule
 from quorate.shards.frontends.monitoring.dashboard.blocking import LASTING_S
-from quorate.shards.frontends.monitoring.dashboard.releases import older_nodes, process_levels
 from quorate.shards.frontends.monitoring.rates import GroupLoad, NodeLoad
 from quorate.shards.replica.system.hosts import host_of_node
 
@@ -126,6 +125,17 @@ def longest_part(call: Mapping[str, Any]) -> str:
     """Returns the field of a slow call with the part that took the most time."""
     parts = [name for name in call if name.endswith("_ms") and name != "total_ms"]
     return max(parts, key=call.__getitem__)
+
+
+def process_levels(database: Database) -> dict[int, int | None]:
+    """The feature level that each running process of a database knows, by its place in the list."""
+    return {at: one["level"] for at, one in enumerate(database["processes"]) if one["state"] != "silent"}
+
+
+def older_nodes(levels: Mapping[int, int | None]) -> set[int]:
+    """The nodes that know fewer levels than another one."""
+    newest = max((level for level in levels.values() if level is not None), default=0)
+    return {node for node, level in levels.items() if level is not None and level < newest}
 
 
 def reasons(

@@ -35,16 +35,12 @@ from quorate.shards.frontends.monitoring.dashboard.health import (
     NodeRow,
     Reason,
     Settings,
+    older_nodes,
+    process_levels,
     reasons,
 )
 from quorate.shards.frontends.monitoring.dashboard.load import Load
 from quorate.shards.frontends.monitoring.dashboard.progress import ReplicaProgress
-from quorate.shards.frontends.monitoring.dashboard.releases import (
-    known_levels,
-    older_nodes,
-    process_levels,
-    unused_level,
-)
 from quorate.shards.frontends.monitoring.observer import Observed, is_unfit
 from quorate.shards.frontends.monitoring.rates import NodeLoad, Statuses, as_processes, database_of, frame
 
@@ -113,7 +109,7 @@ class Overview:
             self._remember(now_s, names[node], names, answer["journal"])
         if cluster is not None:
             self._members = {node["node"]: node for node in cluster["nodes"]}
-        levels = known_levels(nodes, statuses)
+        levels = _known_levels(nodes, statuses)
         older, links = older_nodes(levels), _links(statuses)
         shown = []
         for row in page["nodes"]:
@@ -143,7 +139,7 @@ class Overview:
         )
         behind = {names[node]: its for node, its in stuck.items()}
         settings = _settings(answers.values())
-        settings["unused_level"] = unused_level(levels, None if cluster is None else cluster["level"])
+        settings["unused_level"] = _unused_level(levels, None if cluster is None else cluster["level"])
         slow = [call for call in self._slow.values() if now_s - call["at"] < SLOW_S]
         locked = circles(self._lasting.of(now_s, observed.contended))
         self.health = reasons(
@@ -180,6 +176,25 @@ class Overview:
             self._slow[self._slow_next] = {"at": at_s, "node": name, **kept}
         while len(self._slow) > SLOW_MAX:
             del self._slow[min(self._slow, key=lambda number: self._slow[number]["at"])]
+
+
+def _known_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
+    """By node: the highest feature level that its release knows; 0 if the release is too old to tell, and
+    None if no node knows. ``nodes``: those of the cluster, as one node sees them. ``statuses``: the status of
+    each node that answered."""
+    levels: dict[int, int | None] = {node["node"]: node.get("level") for node in nodes}
+    for node, status in statuses.items():
+        reported = {row["node"]: row.get("level") for row in status["nodes"]}
+        levels[node] = reported.get(node) or levels.get(node) or 0
+    return levels
+
+
+def _unused_level(levels: Mapping[int, int | None], level: int | None) -> int | None:
+    """The level that all nodes know, if that of the cluster is lower."""
+    known = [one for one in levels.values() if one is not None]
+    if level is None or not known or len(known) < len(levels) or min(known) <= level:
+        return None
+    return min(known)
 
 
 def _settings(answers: Collection[NodeObservation]) -> Settings:

@@ -11,7 +11,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.frontends.etcd.serving.dialect import ETCD
+from quorate.shards.frontends.etcd.gateway import ETCD
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
 from quorate.shards.frontends.grpc.call_limits import LARGE_READS_MAX
