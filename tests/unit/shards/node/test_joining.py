@@ -126,7 +126,7 @@ async def test_a_directory_of_another_cluster_is_refused(place: Place, tmp_path:
         ({"peer": None}, "--peer is missing"),
         ({"join": None, "spare": True}, "--spare needs --join"),
         ({"join": "127.0.0.1"}, "expected HOST:PORT"),
-        ({"join": "0.0.0.0:7500"}, "name the computer"),
+        ({"join": "0.0.0.0:7500"}, "name the host"),
         ({"labels": {"zone": ""}}, "expected NAME=VALUE"),
     ],
 )
