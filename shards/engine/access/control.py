@@ -74,11 +74,18 @@ CLOSING_TICKS: Final = 20
 """Connections whose rights have changed are closed over about this time, since all of them come back."""
 CHECKED_A_TICK: Final = 100
 """Sessions whose holds are looked at between two ticks."""
-READING: Final = frozenset(
-    ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces")
-)
-"""Administrators' operations for which the right to read everything will do. None of them tells a session's
-id, since whoever knows that can release its locks."""
+READ_ONLY: Final[dict[str, int]] = {
+    # None of these tells a session's id, since a client that knows it can release the session's locks.
+    **dict.fromkeys(
+        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces"), Right.READ
+    ),
+    **dict.fromkeys((
+        "access", "report", "sessions", "session", "session-holds", "backup", "busiest", "clients",
+        "contended", "claims", "held", "use", "view",
+    ), Right.ADMIN),
+}
+"""The admin operations that change nothing, each with the right that it needs for everything. A client may
+retry them after a timeout. Any other operation counts as a change, is audited, and needs ``Right.ADMIN``."""
 DENIED: Final = "denied"
 """The code of a refusal for want of a user."""
 _WAITS: Final = -1
@@ -419,7 +426,7 @@ class AccessControl:
 
     def administration(self, guard: Guard, operation: str) -> str | None:
         """Why an administrator's request, or one for the status, is refused; None if it is not."""
-        needed = Right.READ if operation in READING or operation == "status" else Right.ADMIN
+        needed = Right.READ if operation == "status" else READ_ONLY.get(operation, Right.ADMIN)
         if guard.is_free or right_for_all(guard.grants) >= needed:
             return None
         return (

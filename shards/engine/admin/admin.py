@@ -18,7 +18,7 @@ The ReadIndex round is necessary because a new leader has yet to apply its prede
 deposed leader may not know that it has been replaced. Either would decide by stale state.
 
 A request fails after ``WAIT_MS`` without a reply. The client may then retry it only if it changes nothing. So
-list a new read-only operation in ``audited_requests.READING``. Otherwise its timeout counts as an unknown
+list a new read-only operation in ``access.control.READ_ONLY``. Otherwise its timeout counts as an unknown
 outcome, and the audit log records every call.
 """
 

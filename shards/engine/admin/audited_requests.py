@@ -6,15 +6,10 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.access.audit import Audit, Caller, Outcome, outcome_of, target_of
+from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
-READING: Final = frozenset((
-    "access", "cluster", "plan", "replicas", "report", "group", "sessions", "session", "session-holds",
-    "backup", "busiest", "observe", "clients", "contended", "claims", "held", "name", "use", "quotas",
-    "view",
-))
-"""Operations that change nothing. A client may retry them after a timeout."""
 OPERATION_CHARS_MAX: Final = 40
 _USER_AT: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}
 """Which argument names a user."""
@@ -54,7 +49,7 @@ class AuditedRequests:
         connection = guard.connection
         if operation == "backup" and connection not in self._saving:
             self._saving.add(connection)
-        elif operation in READING and not is_refused:
+        elif operation in READ_ONLY and not is_refused:
             return
         self._end(connection, request, Outcome.UNKNOWN, "its number was used again")
         target = target_of(operation, arguments, self._node_name)

@@ -15,7 +15,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
 from quorate.primitives.wire.records import decode_answer
 from quorate.router.wire.frames import FrameKind, encode_control
-from quorate.shards.engine.admin.audited_requests import READING
+from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin, SendToPeer
@@ -120,7 +120,7 @@ class UnderWay:
         self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
     ) -> None:
         """Forwards a request to the first of these nodes that takes it. Raises :class:`Refusal`."""
-        number = self.wait(now_ms, origin, changes=int(operation not in READING))
+        number = self.wait(now_ms, origin, changes=int(operation not in READ_ONLY))
         try:
             asked = pack([number, operation, *arguments])
         except TooLarge as error:

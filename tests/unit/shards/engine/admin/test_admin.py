@@ -14,13 +14,14 @@ from quorate.primitives.wire.records import encode_answer
 from quorate.raftgroup.types import Index, Role, Term
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control
 from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.admin.admin import REQUESTS_A_TICK_MAX, Administration
 from quorate.shards.engine.admin.audited_requests import AuditedRequests
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
 from quorate.shards.engine.admin.observing import Observation
-from quorate.shards.engine.admin.pending_requests import WAIT_MS, UnderWay
+from quorate.shards.engine.admin.pending_requests import UNANSWERED, WAIT_MS, UnderWay
 from quorate.shards.engine.routing import Routing
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart
@@ -286,3 +287,19 @@ def test_a_change_without_an_answer_is_audited_as_unknown() -> None:
     assert [entry[1:] for entry in stage.audited] == [
         ("session-end", f"session {SESSION_ID.hex()} in group 1", "unknown")
     ]
+
+
+def test_counting_namespaces_is_not_audited_and_may_be_retried_after_a_timeout() -> None:
+    leader = Stage()
+    leader.ask(1, "namespaces", 1, b"")
+    assert leader.replies() == [(1, Code.OK, "", {"namespaces": {}, "following": None})]
+    follower = Stage(leads=False)
+    follower.ask(1, "namespaces", 1, b"")
+    follower.admin.tick(WAIT_MS)
+    assert follower.replies() == [(1, Code.UNAVAILABLE, UNANSWERED, None)]
+    assert leader.audited == follower.audited == []
+
+
+def test_every_observing_operation_is_listed_as_read_only() -> None:
+    observation = Stage().admin._observation
+    assert {*observation.of_this_node, *observation.of_nodes, *observation.of_groups} <= READ_ONLY.keys()
