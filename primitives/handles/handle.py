@@ -341,18 +341,19 @@ class Handle(Taking):
         return f"<{self.NAME} {place}{self.name}{'' if self.together is None else f' of {self.together}'}>"
 
 
-def check_partitions(partitions: int | None, pinned: bool) -> int | None:
-    """The number of partitions to ask for: 0 for pinned, None for the default. Raises TypeError or ValueError
-    for anything but 1 to ``PARTITIONS_MAX``, and if both arguments are given."""
+def partitioning(partitions: int | None, pinned: bool, usual: int | None) -> tuple[int | None, bytes | None]:
+    """Returns ``partitions`` and ``config`` for a :class:`Reference`. If the caller chooses nothing, a new
+    primitive gets the ``usual`` partitions, and any existing one is accepted. Raises TypeError or ValueError
+    for anything but 1 to ``PARTITIONS_MAX``, and if the caller chooses both."""
     if partitions is None:
-        return 0 if pinned else None
+        return (0, b"") if pinned else (usual, None)
     if pinned:
         raise ValueError("a pinned primitive has no partitions to choose")
     if type(partitions) is not int:
         raise TypeError(f"partitions is an int, not {type(partitions).__name__}")
     if not 1 <= partitions <= PARTITIONS_MAX:
         raise ValueError(f"partitions is 1 to {PARTITIONS_MAX}, not {partitions}")
-    return partitions
+    return partitions, b""
 
 
 def check_int64(number: int, what: str) -> int:

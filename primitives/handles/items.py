@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import Final, Generic, Self, TypeVar
+from typing import Any, Final, Generic, Self, TypeVar
 
 import anyio
 
@@ -39,6 +41,31 @@ class Turns:
         if self._ended is not None:
             self._ended.set()
             self._ended = None
+
+
+class Paged(AsyncIterator[T]):
+    """Iterates over rows that a subclass reads page by page. It needs no closing. Each page waits for the
+    cluster and may raise ``QuorateError``. Tasks may share it: each item goes to one."""
+
+    __slots__ = ("_rows", "_turning")
+
+    def __init__(self) -> None:
+        self._rows: Final[deque[Any]] = deque()
+        self._turning: Final = Turns()
+
+    async def __anext__(self) -> T:
+        while not self._rows:
+            async with self._turning:
+                if not self._rows:  # Else another task has read the page.
+                    await self._turn()
+        return self._item(self._rows.popleft())
+
+    async def _turn(self) -> None:
+        """Adds the next page, which may be empty, to ``_rows``. Raises StopAsyncIteration after the last."""
+        raise NotImplementedError
+
+    def _item(self, row: Any) -> T:
+        return row  # type: ignore[no-any-return]  # unless a subclass decodes them, rows are the items
 
 
 class Items(Taking, Generic[T]):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from bisect import insort
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 import anyio
 import anyio.lowlevel
@@ -15,7 +15,7 @@ import anyio.lowlevel
 from quorate.primitives.errors import Unavailable
 from quorate.primitives.handles.gathering import check_whole, in_several_queries
 from quorate.primitives.handles.handle import ClientPort, ReadLevel, together
-from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.items import Paged, Turns
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page, decode_series
@@ -46,22 +46,20 @@ async def encode_all(port: ClientPort, encode: Callable[[Any], T], values: Itera
     return encoded
 
 
-class Walk(Generic[T]):
+class Walk(Paged[T]):
     """Iterates over the rows of all partitions, page by page, with the query ``op`` and its arguments
     ``[after, rows, values]``. ``made`` turns a row's key and content into an item. ``after`` is the start in
     the first partition, and ``most`` limits the number of items. ``given`` are arguments before these.
-
-    It needs no closing. Each page waits for the cluster and may raise ``QuorateError``. Tasks may share it:
-    each item goes to one.
     """
 
     __slots__ = ("_after", "_are_small", "_given", "_left", "_made", "_op", "_partitions", "_port", "_read",
-                 "_ref", "_rows", "_turning", "_values")
+                 "_ref", "_values")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *, values: bool,
         read: ReadLevel, after: bytes = b"", most: int | None = None, given: tuple[Any, ...] = (),
     ) -> None:
+        super().__init__()
         self._port: Final = port
         self._ref: Final = ref
         self._op: Final = op
@@ -70,30 +68,18 @@ class Walk(Generic[T]):
         self._read: Final = read
         self._partitions: deque[int] | None = None
         """The partitions not read to their end yet, the current one first; None before the first step."""
-        self._rows: deque[tuple[bytes, bytes]] = deque()
         self._after = after
         self._are_small = False
         """Whether the last partition had a single page. Then the next ones are read together."""
         self._left: int | None = most
         self._given: Final = given
-        self._turning: Final = Turns()
 
-    def __aiter__(self) -> Walk[T]:
-        """Returns itself."""
-        return self
-
-    async def __anext__(self) -> T:
-        """Returns the next item."""
-        while not self._rows:
-            async with self._turning:
-                if not self._rows:  # Else another task has read the page.
-                    await self._turn()
+    def _item(self, row: tuple[bytes, bytes]) -> T:
         if self._left is not None:
             self._left -= 1
-        return self._made(*self._rows.popleft())
+        return self._made(*row)
 
     async def _turn(self) -> None:
-        """Reads the next page."""
         if self._left == 0:
             raise StopAsyncIteration
         partitions = self._partitions
@@ -119,7 +105,7 @@ class Walk(Generic[T]):
         return await self._port.query(self._ref, self._op, args, partition=partition, read=self._read)
 
 
-class Merge(Generic[T]):
+class Merge(AsyncIterator[T]):
     """Iterates over the rows of all partitions in one order, that of their keys, or backwards.
 
     The query ``op`` answers a page of a partition in that order, for ``[after, rows, descending]``. The first
@@ -148,12 +134,7 @@ class Merge(Generic[T]):
         self._left: int | None = most
         self._turning: Final = Turns()
 
-    def __aiter__(self) -> Merge[T]:
-        """Returns itself."""
-        return self
-
     async def __anext__(self) -> T:
-        """Returns the next item."""
         while (found := self._next()) is None:
             async with self._turning:
                 if self._next() is None:  # Else another task has read the page.
@@ -219,6 +200,17 @@ def fitting(sizes: Sequence[int], bytes_max: int) -> int:
     return len(sizes)
 
 
+def in_commands(port: ClientPort, values: list[bytes], count_max: int) -> Iterator[list[bytes]]:
+    """Splits values into parts that fit into one command each. In a transaction there must be only one."""
+    start = 0
+    while start < len(values):
+        part = values[start : start + count_max]
+        part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+        check_whole(port, len(part), len(values))
+        yield part
+        start += len(part)
+
+
 def head(keys: Iterable[bytes]) -> int:
     """Returns how many of the first ``keys`` fit into the arguments of one request."""
     return fitting([len(key) + _KEY_OVERHEAD_BYTES for key in keys], _KEYS_BYTES_MAX)
@@ -239,6 +231,12 @@ async def everywhere(port: ClientPort, ref: Reference, call: Callable[[int], Awa
     if partitions is None:
         return []
     return await together([partial(call, number) for number in range(max(1, partitions))])
+
+
+async def query_all(port: ClientPort, ref: Reference, op: int, read: ReadLevel) -> list[bytes]:
+    """Returns each partition's result of the query ``op``, which has no arguments."""
+    answers = await everywhere(port, ref, lambda at: port.query(ref, op, [], partition=at, read=read))
+    return [answer.result for answer in answers if answer is not None]
 
 
 async def fetch_many(

@@ -6,8 +6,7 @@ their answers. With one partition, as is the default, that is a single request.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from functools import partial
 from math import isqrt
@@ -16,7 +15,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, together
-from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.items import Paged, Turns
 from quorate.primitives.handles.many import everywhere, partition_of
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
@@ -115,7 +114,7 @@ def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
         )
 
 
-class Ranges(Generic[T]):
+class Ranges(AsyncIterator[Page[T]]):
     """Iterates over the pages of a range, and merges those of all partitions. ``made`` turns a row into an
     item.
 
@@ -149,10 +148,6 @@ class Ranges(Generic[T]):
         self._revision = revision
         self._position: Position | None = None
         self._turning: Final = Turns()
-
-    def __aiter__(self) -> Ranges[T]:
-        """Returns itself."""
-        return self
 
     async def __anext__(self) -> Page[T]:
         """Reads the next page."""
@@ -233,28 +228,17 @@ def _merged(
     return [row for row in rows if row[0] <= last], Bounds(_behind(last), bounds.end)
 
 
-class Items(Generic[T]):
-    """Iterates over the items of :class:`Ranges`. It needs no closing. Tasks may share it: each item goes to
-    one."""
+class Items(Paged[T]):
+    """Iterates over the items of :class:`Ranges`."""
 
-    __slots__ = ("_pages", "_ready", "_turning")
+    __slots__ = ("_pages",)
 
     def __init__(self, pages: Ranges[T]) -> None:
+        super().__init__()
         self._pages: Final = pages
-        self._ready: deque[T] = deque()
-        self._turning: Final = Turns()
 
-    def __aiter__(self) -> Items[T]:
-        """Returns itself."""
-        return self
-
-    async def __anext__(self) -> T:
-        """Returns the next item."""
-        while not self._ready:
-            async with self._turning:
-                if not self._ready:  # Else another task has read the page.
-                    self._ready.extend((await self._pages.__anext__()).items)
-        return self._ready.popleft()
+    async def _turn(self) -> None:
+        self._rows.extend((await anext(self._pages)).items)
 
 
 async def find_end(

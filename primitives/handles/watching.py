@@ -7,9 +7,11 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Any, ClassVar, Final, Generic
 
-from quorate.primitives.handles.handle import ClientPort, Handle
+from typing_extensions import TypeForm
+
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.handles.values import V
+from quorate.primitives.handles.values import UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import (
     BUFFER_BYTES,
     KIND_NAMES,
@@ -219,11 +221,23 @@ class WatchedHandle(Handle):
 
     def _watch(self, *, key: bytes | None = None, prefix: bytes | None = None, **options: Any) -> Watch:
         """Makes a watch from encoded filters and the options of :class:`Watch`."""
-        return Watch(self._port, self._ref, self._shape(), key=key, prefix=prefix, **options)
+        return Watch(self._port, self._ref, self._shape(self._codec), key=key, prefix=prefix, **options)
 
-    def _shape(self) -> EventShape:
-        """Returns how to decode events. A type that takes ``type=`` uses the handle's codec."""
+    def _shape(self, codec: Codec, /) -> EventShape:
+        """Returns how to decode events. A type that takes ``type=`` overrides this, to use the codec."""
         return self.EVENTS
+
+
+class PinnedHandle(WatchedHandle, Generic[V]):
+    """A handle of a type that keeps values in a single partition, and has no options of its own."""
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
 
 
 class KeyedHandle(WatchedHandle, Generic[V]):

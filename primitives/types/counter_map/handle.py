@@ -14,10 +14,10 @@ from quorate.primitives.handles.handle import (
     ClientPort,
     ReadLevel,
     check_int64,
-    check_partitions,
+    partitioning,
     together,
 )
-from quorate.primitives.handles.many import Merge, Walk, everywhere, fetch_many, head, several
+from quorate.primitives.handles.many import Merge, Walk, everywhere, fetch_many, head, query_all, several
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -87,9 +87,8 @@ class CounterMap(KeyedHandle):
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        wanted = check_partitions(partitions, pinned)
-        config = None if wanted is None else b""
-        super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
+        created, config = partitioning(partitions, pinned, self.PARTITIONS)
+        super().__init__(port, namespace, name, partitions=created, config=config, read=read)
 
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> int:
         """Returns the number of ``key``; 0 if it has no entry."""
@@ -211,11 +210,7 @@ class CounterMap(KeyedHandle):
         return await self._sum(QueryOp.TOTAL, read)
 
     async def _sum(self, op: int, read: ReadLevel | None) -> int:
-        level = read or self._read
-        answers = await everywhere(
-            self._port, self._ref, lambda p: self._port.query(self._ref, op, [], partition=p, read=level)
-        )
-        found = [answer.result for answer in answers if answer is not None]
+        found = await query_all(self._port, self._ref, op, read or self._read)
         return sum([int.from_bytes(result, "big", signed=True) for result in found])
 
     async def clear(self) -> None:

@@ -219,6 +219,7 @@ class Election(WatchedHandle, Generic[V]):
     TYPE = ElectionMachine.TYPE
     NAME = ElectionMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ("_terms",)
 
@@ -229,9 +230,6 @@ class Election(WatchedHandle, Generic[V]):
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
         self._terms: Final[list[Term]] = []
         """The terms won through this handle that may not have ended yet."""
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     def campaign(self, data: V | None = None) -> AbstractAsyncContextManager[Term]:
         """Campaigns and leads for an ``async with`` block; see :class:`Election`. ``data`` is a value of at

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -11,7 +10,7 @@ import anyio
 
 from quorate.primitives.errors import CommandRefused, Compacted, TooLarge, Unavailable, UpgradeNeeded
 from quorate.primitives.handles.handle import ClientPort, ReadLevel
-from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.items import Paged
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.replicated.versions import read_range
 from quorate.primitives.types.etcd.handle_counts import Counts
@@ -282,35 +281,21 @@ async def read_lease_keys(query: Query, lease: int) -> list[bytes]:
     return found
 
 
-class EtcdEntries:
-    """Iterates over the entries of a range, page by page, all as they were at one revision. It needs no
-    closing. Tasks may share it: each entry goes to one."""
+class EtcdEntries(Paged[EtcdEntry]):
+    """Iterates over the entries of a range, page by page, all as they were at one revision."""
 
-    __slots__ = ("_pages", "_ready", "_turning")
+    __slots__ = ("_pages",)
 
     def __init__(
         self, port: ClientPort, ref: Reference, asked: EtcdRange | None, read: ReadLevel | None = None, *,
         is_kept: bool = False,
     ) -> None:
         """``asked`` None: nothing. ``is_kept`` is as for :meth:`Reading.range`."""
+        super().__init__()
         reading = Reading(partial(ask, port, ref, read=read))
         self._pages: Final = None if asked is None else Pages(reading, asked, is_kept=is_kept)
-        self._ready: deque[EtcdEntry] = deque()
-        self._turning: Final = Turns()
-
-    def __aiter__(self) -> EtcdEntries:
-        """Returns itself."""
-        return self
-
-    async def __anext__(self) -> EtcdEntry:
-        """Returns the next entry."""
-        while not self._ready:
-            async with self._turning:
-                if not self._ready:  # Else another task has read the page.
-                    await self._turn()
-        return self._ready.popleft()
 
     async def _turn(self) -> None:
         if self._pages is None or self._pages.is_done:
             raise StopAsyncIteration
-        self._ready.extend((await self._pages.next()).entries)
+        self._rows.extend((await self._pages.next()).entries)

@@ -235,6 +235,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
     TYPE = GroupMachine.TYPE
     NAME = GroupMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ("_messages", "_replies")
 
@@ -246,9 +247,6 @@ class Group(WatchedHandle, Generic[V, M, R]):
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
         self._messages: Final = codec_of(message_type)
         self._replies: Final = codec_of(reply_type)
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def join(
         self, id: Key, metadata: V | None = None, *, grace: float | None = None

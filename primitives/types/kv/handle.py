@@ -5,18 +5,16 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Generic, NamedTuple, Never, TypeVar, overload
-
-from typing_extensions import TypeForm
+from typing import Any, Final, NamedTuple, Never, TypeVar, overload
 
 from quorate.primitives.errors import Code, Compacted
 from quorate.primitives.handles.gathering import beforehand
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
+from quorate.primitives.handles.handle import ReadLevel, check_revision
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
-from quorate.primitives.handles.values import PLAIN, UNTYPED, D, V, codec_of
-from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
-from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.handles.values import PLAIN, D, V
+from quorate.primitives.handles.watch import BUFFER_BYTES
+from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
 from quorate.primitives.types.kv.handle_lease import KvLease as KvLease
 from quorate.primitives.types.kv.handle_lease import Lasting, Numbered
@@ -55,7 +53,7 @@ class KvHistory(NamedTuple):
     """For how long revisions are kept; None: until :meth:`Kv.compact`."""
 
 
-class Kv(WatchedHandle, Generic[V]):
+class Kv(PinnedHandle[V]):
     """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
     revisions, and leases.
 
@@ -99,17 +97,9 @@ class Kv(WatchedHandle, Generic[V]):
     TYPE = KvMachine.TYPE
     NAME = KvMachine.NAME
     EVENTS = event_shape(PLAIN)
+    _shape = staticmethod(event_shape)
 
     __slots__ = ()
-
-    def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
-    ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return event_shape(self._codec)
 
     # --- One entry ------------------------------------------------------------------------------------
 

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from typing import Generic
-
-from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.gathering import beforehand, check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
-from quorate.primitives.handles.many import Walk, encode_all, fitting
-from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
+from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
+from quorate.primitives.handles.many import Walk, encode_all, in_commands
+from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
-from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
 from quorate.primitives.types.list.machine import INSERT_MANY_MAX, INSERTED, ListMachine, Op, QueryOp
 from quorate.primitives.types.list.machine_sequence import ITEM_BYTES
-from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
@@ -35,7 +32,7 @@ def _events(codec: Codec) -> EventShape:
     )
 
 
-class List(WatchedHandle, Generic[V]):
+class List(PinnedHandle[V]):
     """Elements by index, shared by all clients.
 
     Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
@@ -70,17 +67,9 @@ class List(WatchedHandle, Generic[V]):
     TYPE = ListMachine.TYPE
     NAME = ListMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
-
-    def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
-    ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def append(self, value: V) -> int:
         """Appends ``value`` and returns the revision of the change."""
@@ -98,14 +87,8 @@ class List(WatchedHandle, Generic[V]):
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect."""
         encoded = await encode_all(self._port, self._codec.encode, values)
-        start = 0
-        while start < len(encoded):
-            part = encoded[start : start + INSERT_MANY_MAX]
-            part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
-            check_whole(self._port, len(part), len(encoded))
-            lengths = [len(value) for value in part]
-            await self._port.command(self._ref, Op.APPEND, lengths, b"".join(part))
-            start += len(part)
+        for part in in_commands(self._port, encoded, INSERT_MANY_MAX):
+            await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
 
     async def get(self, index: int, *, read: ReadLevel | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""

@@ -9,22 +9,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic
 
-from typing_extensions import TypeForm
-
 from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, SessionLost, WatchOverflow
-from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
 from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.many import Walk, encode_all, fitting, several
-from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
+from quorate.primitives.handles.many import Walk, encode_all, in_commands, several
+from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
-from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
 from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
 from quorate.primitives.wire.codec import check_name
 from quorate.primitives.wire.durations import to_ms
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
@@ -88,7 +85,7 @@ def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
     return codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])
 
 
-class _Pages:
+class _Pages(AsyncIterator[LogEntry]):
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
     __slots__ = ("_cluster", "_codec", "_follows", "_level", "_may_skip", "_port", "_ref", "_rows",
@@ -110,10 +107,6 @@ class _Pages:
         self._rows: deque[tuple[bytes, bytes]] = deque()
         self._turning: Final = Turns()
         self.next = start
-
-    def __aiter__(self) -> _Pages:
-        """Returns itself."""
-        return self
 
     async def __anext__(self) -> LogEntry:
         """Returns the next entry. Raises EntriesMissed if it was removed."""
@@ -180,7 +173,7 @@ class _Pages:
                     event = events.pop()
 
 
-class _Following:
+class _Following(AsyncIterator[LogEntry]):
     """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
     share it: each entry goes to one.
 
@@ -201,10 +194,6 @@ class _Following:
         self._pages: _Pages | None = None
         self._saved = 0
         self._turning: Final = Turns()
-
-    def __aiter__(self) -> _Following:
-        """Returns itself."""
-        return self
 
     async def __anext__(self) -> LogEntry:
         """Waits for the next entry. Raises EntriesMissed if it was removed."""
@@ -265,7 +254,7 @@ def _events(codec: Codec) -> EventShape:
     )
 
 
-class Log(WatchedHandle, Generic[V]):
+class Log(PinnedHandle[V]):
     """Entries in the order of their appends, which all clients can read, and read again.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
@@ -303,17 +292,9 @@ class Log(WatchedHandle, Generic[V]):
     TYPE = LogMachine.TYPE
     NAME = LogMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
-
-    def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
-    ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def append(self, value: V) -> int:
         """Appends an entry and returns its index."""
@@ -325,10 +306,7 @@ class Log(WatchedHandle, Generic[V]):
         and 1 MiB, either all of them, consecutively, or none."""
         encoded = await encode_all(self._port, self._codec.encode, several(values, "append_many", "values"))
         indexes: list[int] = []
-        while len(indexes) < len(encoded):
-            part = encoded[len(indexes) : len(indexes) + APPEND_MAX]
-            part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
-            check_whole(self._port, len(part), len(encoded))
+        for part in in_commands(self._port, encoded, APPEND_MAX):
             answer = await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
             start = _number(answer.result)
             indexes += range(start, start + len(part))

@@ -19,11 +19,19 @@ from quorate.primitives.handles.handle import (
     Lease,
     ReadLevel,
     check_int64,
-    check_partitions,
     check_revision,
+    partitioning,
 )
 from quorate.primitives.handles.holding import Acquirer, BoundEntries, Held, Holder
-from quorate.primitives.handles.many import Walk, encode_all, everywhere, fetch_many, send_many, several
+from quorate.primitives.handles.many import (
+    Walk,
+    encode_all,
+    everywhere,
+    fetch_many,
+    query_all,
+    send_many,
+    several,
+)
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import EventShape
@@ -158,6 +166,7 @@ class Map(KeyedHandle[V]):
     TYPE = MapMachine.TYPE
     NAME = MapMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ("_bound",)
 
@@ -165,16 +174,11 @@ class Map(KeyedHandle[V]):
         self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
         partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        wanted = check_partitions(partitions, pinned)
-        config = None if wanted is None else b""
-        created = self.PARTITIONS if wanted is None else wanted
+        created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(
             port, namespace, name, partitions=created, config=config, read=read, codec=codec_of(type)
         )
         self._bound: Final = BoundEntries()
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     @overload
     async def get(
@@ -481,13 +485,8 @@ class Map(KeyedHandle[V]):
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
-        level = read or self._read
-        answers = await everywhere(
-            self._port,
-            self._ref,
-            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
-        )
-        return sum(int.from_bytes(answer.result, "big") for answer in answers if answer is not None)
+        sizes = await query_all(self._port, self._ref, QueryOp.SIZE, read or self._read)
+        return sum(int.from_bytes(size, "big") for size in sizes)
 
     async def clear(self) -> None:
         """Removes all entries. The partitions are cleared separately, not atomically."""

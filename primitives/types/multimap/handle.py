@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import Any, Final, Generic
 
@@ -10,9 +9,17 @@ from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions
-from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.many import Walk, encode_all, everywhere, fitting, send_many, several
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning
+from quorate.primitives.handles.items import Paged
+from quorate.primitives.handles.many import (
+    Walk,
+    encode_all,
+    everywhere,
+    fitting,
+    query_all,
+    send_many,
+    several,
+)
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -45,14 +52,15 @@ def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, bytes]:
     return encode_key(key), codec.encode_normal(value)
 
 
-class _Values:
-    """Iterates over the values of one key, page by page. It needs no closing."""
+class _Values(Paged[Any]):
+    """Iterates over the values of one key."""
 
-    __slots__ = ("_after", "_data", "_made", "_more", "_port", "_read", "_ref", "_turning", "_values")
+    __slots__ = ("_after", "_data", "_made", "_more", "_port", "_read", "_ref")
 
     def __init__(
         self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel, made: Callable[[bytes], Any]
     ) -> None:
+        super().__init__()
         self._made: Final = made
         self._port: Final = port
         self._ref: Final = ref
@@ -60,27 +68,17 @@ class _Values:
         self._read: Final = read
         self._after = b""
         self._more = True
-        self._values: deque[bytes] = deque()
-        self._turning: Final = Turns()
 
-    def __aiter__(self) -> _Values:
-        return self
-
-    async def __anext__(self) -> Any:
-        while not self._values:
-            async with self._turning:
-                if not self._values:  # Else another task has read the page.
-                    await self._turn()
-        return self._made(self._values.popleft())
+    def _item(self, row: tuple[bytes, bytes]) -> Any:
+        return self._made(row[1])
 
     async def _turn(self) -> None:
-        """Reads the next page."""
         if not self._more:
             raise StopAsyncIteration
         args = [self._data, self._after, PAGE_ROWS_MAX]
         answer = await self._port.query(self._ref, QueryOp.VALUES, args, key=self._data, read=self._read)
         rows, self._more = ([], False) if answer is None else decode_page(answer.result)
-        self._values.extend(value for _, value in rows)
+        self._rows.extend(rows)
         self._after = rows[-1][0] if rows else b""
 
 
@@ -133,6 +131,7 @@ class Multimap(WatchedHandle, Generic[V]):
     TYPE = MultimapMachine.TYPE
     NAME = MultimapMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
 
@@ -140,14 +139,10 @@ class Multimap(WatchedHandle, Generic[V]):
         self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
         partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        wanted = check_partitions(partitions, pinned)
-        config = None if wanted is None else b""
+        created, config = partitioning(partitions, pinned, None)
         super().__init__(
-            port, namespace, name, partitions=wanted, config=config, read=read, codec=codec_of(type)
+            port, namespace, name, partitions=created, config=config, read=read, codec=codec_of(type)
         )
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
@@ -239,13 +234,7 @@ class Multimap(WatchedHandle, Generic[V]):
         return (await self._sizes(read))[1]
 
     async def _sizes(self, read: ReadLevel | None) -> tuple[int, int]:
-        level = read or self._read
-        answers = await everywhere(
-            self._port,
-            self._ref,
-            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
-        )
-        found = [answer.result for answer in answers if answer is not None]
+        found = await query_all(self._port, self._ref, QueryOp.SIZE, read or self._read)
         values, keys = (sum([int(U64.unpack_from(one, at)[0]) for one in found]) for at in (0, U64.size))
         return values, keys
 

@@ -9,15 +9,13 @@ from typing import Any, Final, Generic, Never, overload
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, Overloaded
-from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
-from quorate.primitives.handles.many import Walk, encode_all, fitting
+from quorate.primitives.handles.many import Walk, encode_all, in_commands
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.queue.machine import OFFER_MANY_MAX, Op, QueryOp, QueueMachine
-from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.unreadable import Unreadable
@@ -87,6 +85,7 @@ class Queue(WatchedHandle, Generic[V]):
     NAME = QueueMachine.NAME
     SETTING = "capacity"
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
 
@@ -98,9 +97,6 @@ class Queue(WatchedHandle, Generic[V]):
             raise ValueError(f"a queue's capacity is from 1, not {capacity}")
         config = None if capacity is None else U64.pack(capacity)
         super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def offer(self, value: V) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
@@ -115,17 +111,12 @@ class Queue(WatchedHandle, Generic[V]):
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its ``offered``
         says how many elements were appended before."""
         encoded = await encode_all(self._port, self._codec.encode, values)
-        start = 0
-        while start < len(encoded):
-            end = min(start + OFFER_MANY_MAX, len(encoded))
-            end = start + fitting([len(value) for value in encoded[start:end]], VALUE_BYTES_MAX)
-            part = encoded[start:end]
-            check_whole(self._port, len(part), len(encoded))
-            lengths = [len(value) for value in part]
-            answer = await self._port.command(self._ref, Op.OFFER_MANY, lengths, b"".join(part))
+        offered = 0
+        for part in in_commands(self._port, encoded, OFFER_MANY_MAX):
+            answer = await self._port.command(self._ref, Op.OFFER_MANY, [*map(len, part)], b"".join(part))
             if answer.code != Code.OK:
-                raise self._full(start)
-            start = end
+                raise self._full(offered)
+            offered += len(part)
 
     def _full(self, offered: int) -> QueueFull:
         text = f"the queue {self.name!r} has no room for more; offer again when elements were taken"

@@ -9,8 +9,8 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions, together
-from quorate.primitives.handles.many import Walk, everywhere, head
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning, together
+from quorate.primitives.handles.many import Walk, everywhere, head, query_all
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -77,9 +77,7 @@ class Set(KeyedHandle):
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        wanted = check_partitions(partitions, pinned)
-        config = None if wanted is None else b""
-        created = self.PARTITIONS if wanted is None else wanted
+        created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(port, namespace, name, partitions=created, config=config, read=read)
 
     async def add(self, element: Key, *, ttl: float | None = None) -> bool:
@@ -161,13 +159,8 @@ class Set(KeyedHandle):
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of elements. The partitions are counted separately, not atomically."""
-        level = read or self._read
-        answers = await everywhere(
-            self._port,
-            self._ref,
-            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
-        )
-        return sum(int(U64.unpack(answer.result)[0]) for answer in answers if answer is not None)
+        sizes = await query_all(self._port, self._ref, QueryOp.SIZE, read or self._read)
+        return sum(int(U64.unpack(size)[0]) for size in sizes)
 
     async def clear(self) -> None:
         """Removes all elements. The partitions are cleared separately, not atomically."""

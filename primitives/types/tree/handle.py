@@ -119,6 +119,7 @@ class Tree(WatchedHandle, Generic[V]):
     TYPE = TreeMachine.TYPE
     NAME = TreeMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ("_bound",)
 
@@ -129,9 +130,6 @@ class Tree(WatchedHandle, Generic[V]):
         codec = codec_of(type, or_none=True)  # The cluster creates missing parents with None.
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec)
         self._bound: Final = BoundEntries()
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def create(
         self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, Never, overload
-
-from typing_extensions import TypeForm
+from typing import Any, Never, overload
 
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.gathering import not_in_transactions
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
-from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_revision
+from quorate.primitives.handles.values import PLAIN, Codec, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
-from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
 from quorate.primitives.replicated import entries
 from quorate.primitives.types.map.handle import Entry, find_form
@@ -39,7 +37,7 @@ def _events(codec: Codec) -> EventShape:
     return EventShape(value=codec.read, page=QueryOp.PAGE, row=partial(_listed, codec))
 
 
-class Value(WatchedHandle, Generic[V]):
+class Value(PinnedHandle[V]):
     """One value, shared by all clients. It is unset until first written.
 
     The value is None, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a
@@ -80,17 +78,9 @@ class Value(WatchedHandle, Generic[V]):
     TYPE = ValueMachine.TYPE
     NAME = ValueMachine.NAME
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
-
-    def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
-    ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     @overload
     async def get(self: Value[Never], default: Any = None, *, read: ReadLevel | None = None) -> Any: ...

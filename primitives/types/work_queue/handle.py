@@ -24,7 +24,7 @@ from quorate.primitives.handles.handle import (
 )
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.primitives.handles.items import Items
-from quorate.primitives.handles.many import Walk, encode_all, fitting, several
+from quorate.primitives.handles.many import Walk, encode_all, in_commands, several
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -43,7 +43,6 @@ from quorate.primitives.types.work_queue.machine import (
 from quorate.primitives.types.work_queue.machine_pace import LIMITS, RATE_MAX
 from quorate.primitives.types.work_queue.machine_tasks import DIED, RETURNED, SEVERAL, TASK, TaskState, rank
 from quorate.primitives.wire.durations import to_ms, to_ttl_ms
-from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_series
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
@@ -355,6 +354,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
     NAME = WorkQueueMachine.NAME
     SETTING = "attempts"
     EVENTS = _events(PLAIN)
+    _shape = staticmethod(_events)
 
     __slots__ = ()
 
@@ -366,9 +366,6 @@ class WorkQueue(WatchedHandle, Generic[V]):
             raise ValueError(f"a task has at least 1 attempt, not {attempts}")
         config = None if attempts is None else U64.pack(attempts)
         super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
-
-    def _shape(self) -> EventShape:
-        return _events(self._codec)
 
     async def submit(
         self, value: V, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
@@ -392,12 +389,8 @@ class WorkQueue(WatchedHandle, Generic[V]):
                 raise ValueError(f"no worker would get a task with ttl {ttl} and delay {delay}: raise ttl")
         encoded = await encode_all(self._port, self._codec.encode, several(values, "submit_many", "values"))
         ids: list[int] = []
-        while len(ids) < len(encoded):
-            part = encoded[len(ids) : len(ids) + SUBMIT_MAX]
-            part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
-            check_whole(self._port, len(part), len(encoded))
-            lengths = [len(value) for value in part]
-            answer = await self._port.command(self._ref, op, first + lengths, b"".join(part))
+        for part in in_commands(self._port, encoded, SUBMIT_MAX):
+            answer = await self._port.command(self._ref, op, [*first, *map(len, part)], b"".join(part))
             start = _number(answer.result)
             ids += range(start, start + len(part))
         return ids
