@@ -35,7 +35,6 @@ from quorate.primitives.host.layout import (
     host_prefix,
 )
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.host.moving.export import SlotExport
 from quorate.primitives.host.moving.joining import join
 from quorate.primitives.host.moving.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionInfo, SessionTable
@@ -63,7 +62,6 @@ from quorate.primitives.wire.records import (
     Internal,
     Marker,
     Move,
-    MoveProgress,
     MoveStep,
     Open,
     Query,
@@ -162,7 +160,9 @@ class Applier:
         revision, log_time_ms, timers_made, version = _META.unpack_from(meta or _NEW_META)
         level: int = 0 if meta is None or len(meta) == _META.size else meta[_META.size]
         self._levels: Final = levels or Levels()
-        slots = self._slots = Slots(self._tables, rows, timers_made, version)
+        slots = Slots(self._tables, rows, timers_made, version)
+        self.slots: Final = slots
+        """The group's slots. Only entries may change them."""
         self.log_time_ms: int = log_time_ms
         """The log time of the last applied entry."""
         self.fired = self.fired_rows = 0
@@ -171,39 +171,40 @@ class Applier:
         """The cost in rows of all timers since this state was opened. Not replicated."""
         self._owned: Final = slots.epochs
         self._timers: Final = slots.timers
-        self._sessions: Final = SessionTable(self._tables, rows, limits.sessions_max, slots.sessions)
-        self._alive: Final = self._sessions.alive
+        self.session_table: Final = SessionTable(self._tables, rows, limits.sessions_max, slots.sessions)
+        """The group's sessions. Only entries may change them."""
+        self._sessions: Final = self.session_table
+        self._alive: Final = self.session_table.alive
         self._instances: Final = Instances(self._tables, machines, slots.moved)
         self._histories: Final = Histories(self._tables, limits.history, limits.rows_a_command_max)
         self._context: Final = HostContext(
-            self._tables, slots, self._sessions, self._instances, self._histories
+            self._tables, slots, self.session_table, self._instances, self._histories
         )
         self._context.level_carried = level
         self._context.revision = Revision(revision)
         self._context.log_time_ms = self._context.group_time_ms = log_time_ms
         self._rows: Final = rows
         self._moves: Moves | None = None
-        """Created when it is needed first, since most groups never need it."""
         self.comparing: Final = Comparing(self._context, self._tables, self._instances, self._owned)
         """The digests of users' machines."""
         self._execution: Final = Execution(
-            self._context, self._tables, self._sessions, self._histories, self.comparing
+            self._context, self._tables, self.session_table, self._histories, self.comparing
         )
         self._ending: Final = Ending(
-            self._sessions, self._instances, self._tables, rows_max=limits.rows_a_command_max,
+            self.session_table, self._instances, self._tables, rows_max=limits.rows_a_command_max,
             execution=self._execution, slots=slots,
         )
         self._deleting: Final = Deleting(
-            self._execution, self._sessions, self._instances, self._histories, self._tables,
+            self._execution, self.session_table, self._instances, self._histories, self._tables,
             owned=self._owned, rows_max=limits.rows_a_command_max,
         )
         self._draining: Final = Draining(
-            self._execution, self._sessions, self._instances, self._tables, self._deleting
+            self._execution, self.session_table, self._instances, self._tables, self._deleting
         )
         self._idling: Final = Idling(self._execution, self._instances, self._tables, slots)
         transactions = Transactions(self._execution, self._instances, self._tables)
         self._commands: Final = Commands(
-            self._execution, self._sessions, self._instances, slots, transactions=transactions,
+            self._execution, self.session_table, self._instances, slots, transactions=transactions,
             draining=self._draining, answers_stored_max=limits.answers_stored_max,
         )
         self.deletions: Final = self._deleting.due
@@ -239,12 +240,12 @@ class Applier:
     def overlay_bytes(self) -> int:
         """The approximate size of the next flush."""
         staged = 0 if self._moves is None else self._moves.staged_bytes
-        return self._tables.bytes + self._sessions.answer_bytes + staged
+        return self._tables.bytes + self.session_table.answer_bytes + staged
 
     @property
     def next_deadline_ms(self) -> int | None:
         """The log time at which the next timer is due; 0 if one is due now, None if there is none."""
-        first_ms = self._slots.first_ms()
+        first_ms = self.slots.first_ms()
         return first_ms if first_ms is None or first_ms > self.log_time_ms else 0
 
     @property
@@ -266,12 +267,7 @@ class Applier:
     @property
     def inspection(self) -> Inspection:
         """A read-only view of the group's state, for administrators."""
-        return Inspection(self._tables, self._sessions, self._instances, self._context)
-
-    @property
-    def closing(self) -> list[int]:
-        """The numbers of live sessions that an administrator has closed."""
-        return [number for number, session in self._alive.items() if session.closing]
+        return Inspection(self._tables, self.session_table, self._instances, self._context)
 
     def session(self, number: int) -> SessionInfo | None:
         """Returns the live session with that number, or None."""
@@ -309,13 +305,6 @@ class Applier:
         self._context.begin(instance, 0, 0)
         self._tables.begin_query()
         return instance.machine.would_wait(self._context, command.op, command.args)
-
-    def is_taken(self, command: Command | CommandBatch, sequence: int) -> bool:
-        """Returns whether the command with that number of the same session and slot, or a later one, was
-        applied."""
-        found = self._sessions.of_client(command.slot, command.session_id, command.number)
-        dedup = None if found is None else found.dedups.get(command.slot)
-        return dedup is not None and sequence <= dedup.last
 
     def query(self, query: Query, time_ms: int = 0) -> bytes:
         """Answers a query from the applied state. ``time_ms``: the group's present log time, as far as this
@@ -355,7 +344,7 @@ class Applier:
     @property
     def ownership_version(self) -> int:
         """Grows whenever the owned slots change."""
-        return self._slots.version
+        return self.slots.version
 
     @property
     def served(self) -> Mapping[int, int]:
@@ -367,7 +356,7 @@ class Applier:
         """Whether its flushed rows have everything that it knows, and neither sessions nor watches need it.
         """
         return not (
-            self._alive or self.deletions or self.closed or self._histories.watched or self.frozen
+            self._alive or self.deletions or self.closed or self._histories.watched or self.slots.frozen
             or self.arrived or self.comparing.due or self.comparing.stopped
             or (self._moves is not None and self._moves.is_exporting)
         )
@@ -380,12 +369,16 @@ class Applier:
 
     # -- slots that move -----------------------------------------------------------------------------------
 
-    def registration(self, command: Command | CommandBatch) -> int:
-        """Returns the number of the registration here that a command belongs to, or 0. It differs from the
-        number in the command if the slot came from another group. Deferred replies, ended sessions and leases
-        have this number."""
-        session = self._sessions.of_client(command.slot, command.session_id, command.number)
-        return 0 if session is None else session.number
+    @property
+    def moves(self) -> Moves:
+        """The moves in which the group takes part. Created on first use, since most groups never need it."""
+        moves = self._moves
+        if moves is None:
+            moves = self._moves = Moves(
+                self._rows, self._tables, self.slots, self.session_table, instances=self._instances,
+                histories=self._histories, context=self._context, arrived=self.arrived,
+            )
+        return moves
 
     def registration_in(self, slot: int, session_id: bytes, number: int) -> int | None:
         """Returns the live registration for which a client uses ``number`` in ``slot``, or 0 if there is
@@ -393,7 +386,7 @@ class Applier:
         here itself."""
         if slot != GROUP_SLOT and slot not in self._owned:
             return None
-        session = self._sessions.of_client(slot, session_id, number)
+        session = self.session_table.of_client(slot, session_id, number)
         return 0 if session is None else session.number
 
     def left_at(self, number: int) -> int:
@@ -406,17 +399,14 @@ class Applier:
         session = self._alive.get(number)
         if session is None:
             return 0
-        return FROZEN if self._freezes(session) else session.left_at
-
-    def _freezes(self, session: Session) -> list[Frozen]:
-        return [one for one in self._slots.frozen.values() if not one.slots.keys().isdisjoint(session.dedups)]
+        return FROZEN if self.slots.freezing(session) else session.left_at
 
     def awaited_map(self, number: int) -> list[int]:
         """Describes the first shard map in which all slots have gone that left a live registration, or are
         leaving it: its lowest version, then one slot of each unfinished move with its present epoch."""
         session = self._alive[number]
         awaited = [session.left_at]
-        for frozen in self._freezes(session):
+        for frozen in self.slots.freezing(session):
             slot = min(frozen.slots)
             awaited += [slot, frozen.slots[slot]]
         return awaited
@@ -424,42 +414,18 @@ class Applier:
     @property
     def frozen(self) -> Mapping[int, Frozen]:
         """By move: the slots that the group owns but does not serve."""
-        return self._slots.frozen
+        return self.slots.frozen
 
     def owned(self) -> dict[int, int]:
         """The slots that the group owns, frozen ones included, with their epochs."""
-        slots = dict(self.served)
-        for frozen in self.frozen.values():
-            slots.update(frozen.slots)
-        return slots
-
-    def has_come(self, slot: int) -> bool:
-        """Returns whether the slot came from another group."""
-        return slot in self._slots.moved
-
-    def is_frozen(self, slot: int) -> bool:
-        """Returns whether the group owns ``slot`` but does not serve it. :meth:`owns` is False meanwhile."""
-        return self._slots.is_frozen(slot)
-
-    def move_progress(self, move: int) -> MoveProgress:
-        """Returns what this group, as the target, knows of a move."""
-        return self._moving().progress(move)
-
-    def export(self, move: int, attempt: int, slots: dict[int, int]) -> SlotExport:
-        """Starts to copy slots, given with their epochs, for a move to another group. They may be frozen
-        already. Call it between a flush's write and the next flush."""
-        return self._moving().export(move, attempt, slots)
-
-    def end_export(self, export: SlotExport) -> None:
-        """Forgets an export that is finished or given up."""
-        self._moving().end_export(export)
+        return self.slots.owned()
 
     # -- changing the state --------------------------------------------------------------------------------
 
     def initialize(self, slots: Iterable[int], epoch: int = 1, incarnation: int = 0) -> None:
         """Sets the first state of a new group, which owns ``slots`` at ``epoch``. Call it before the first
         entry. The log has no entry for it, since every replica is created from the same record of group 0."""
-        self._slots.initialize(sorted(slots), epoch)
+        self.slots.initialize(sorted(slots), epoch)
         self._context.revision = Revision(incarnation << INCARNATION_SHIFT)
 
     def raise_revision(self, revision: int) -> None:
@@ -516,11 +482,11 @@ class Applier:
             sink = moves.tap(sink)
             moves.flush(sink)
         made = self._timers.count.made
-        meta = _META.pack(self.revision, self.log_time_ms, made, self.ownership_version)
+        meta = _META.pack(self.revision, self.log_time_ms, made, self.slots.version)
         if self.level:
             meta += bytes((self.level,))
         sink.put(host_prefix(GROUP_SLOT, HostTable.META), meta)
-        self._sessions.flush(sink)
+        self.session_table.flush(sink)
         self._histories.flush(sink)
         self._tables.flush(sink)
         if moves is not None:
@@ -562,10 +528,11 @@ class Applier:
 
     def _register(self, record: Register) -> bytes:
         self._tables.begin()
-        code, number, replaced = self._sessions.register(record, self._context.revision, self._context.level)
+        context = self._context
+        code, number, replaced = self.session_table.register(record, context.revision, context.level)
         if replaced is not None:
             self._end(replaced)
-        return encode_answer(code, number or self._context.revision)
+        return encode_answer(code, number or context.revision)
 
     def _join(self, command: Command) -> bytes | None:
         """Applies a command with the sequence 0, which only JOIN may have."""
@@ -574,19 +541,19 @@ class Applier:
             return self._commands.apply(command)
         if self._owned.get(command.slot) != command.epoch:
             return self._refusal(Code.WRONG_SLOT)
-        code, spent = join(self._sessions, command, self._context.revision)
+        code, spent = join(self.session_table, command, self._context.revision)
         self._tables.begin()
         for session in spent:
             self._end(session)
         return self._refusal(code)
 
     def _close(self, record: Close) -> bytes:
-        session = self._sessions.find(record.session_id, record.number)
+        session = self.session_table.find(record.session_id, record.number)
         if session is None:
             return self._refusal(Code.SESSION_LOST)
-        for session in self._sessions.of(record.session_id):
+        for session in self.session_table.of(record.session_id):
             if not session.closing:  # Closing it again would only postpone the end.
-                self._sessions.close(session)
+                self.session_table.close(session)
                 self.closed.append(session.number)
         return self._refusal(Code.OK)
 
@@ -595,7 +562,7 @@ class Applier:
         if isinstance(record, EndSession) and record.slot != GROUP_SLOT:  # For a row that has not joined.
             if record.slot not in self._owned:
                 return self._refusal(Code.WRONG_SLOT)
-            session = self._sessions.of_client(record.slot, record.session_id, record.number)
+            session = self.session_table.of_client(record.slot, record.session_id, record.number)
         if session is None or session.id != record.session_id:
             return self._refusal(Code.SESSION_LOST)
         self._tables.begin()
@@ -604,13 +571,13 @@ class Applier:
 
     def _end(self, session: Session) -> None:
         number = session.number
-        if self._sessions.end(session):  # Its locks are free from here on, before any row has changed.
+        if self.session_table.end(session):  # Its locks are free from here on, before any row has changed.
             payload = _HOST_TIMER.pack(HostTimer.FORGET_COUNT, number) + session.id
             self._timers.arm(self.log_time_ms + ENDED_COUNT_KEPT_MS, HOST_TARGET, payload)
         if session.dedups:
             self._clean_up_after(number)
         else:
-            self._sessions.remove(session)
+            self.session_table.remove(session)
         self._applied.ended.append(number)
 
     def _clean_up_after(self, number: int) -> None:
@@ -623,7 +590,7 @@ class Applier:
         context.served_ms = record.served_ms
         is_fixed, count = record.count & FIXED_REVISIONS, record.count & ~FIXED_REVISIONS
         last_revision = Revision(context.revision + max(count, 1) - 1)
-        timers = self._slots.due(self.log_time_ms, min(count, TIMERS_A_FIRE_MAX))
+        timers = self.slots.due(self.log_time_ms, min(count, TIMERS_A_FIRE_MAX))
         if is_fixed:
             timers.sort(key=_is_timer_apart)
         rows_max = ROWS_A_FIRE_MAX // 2 if context.level >= LEVEL_OF_LARGE_KEY_SPACES else ROWS_A_FIRE_MAX
@@ -631,8 +598,8 @@ class Applier:
             if written > rows_max:
                 break
             self._tables.begin()
-            context.enter(self._slots.moved.get(slot))
-            due = self._slots.fire(slot, handle)
+            context.enter(self.slots.moved.get(slot))
+            due = self.slots.fire(slot, handle)
             if due is None:
                 continue
             if fired:  # Each timer may grant something, and each grant needs its own revision.
@@ -659,7 +626,7 @@ class Applier:
         if kind == HostTimer.TRIM:
             self._trim(payload[1], payload[2 : 2 + TARGET.size], payload[2 + TARGET.size :])
         elif kind == HostTimer.SWEEP:
-            following = self._slots.sweep(payload[1:])
+            following = self.slots.sweep(payload[1:])
             if following is not None:
                 self._sweep_timers(following)
         elif kind == HostTimer.COMPARE:
@@ -678,9 +645,9 @@ class Applier:
     def _fire_session(self, kind: int, payload: bytes) -> None:
         number = _HOST_TIMER.unpack_from(payload)[1]
         if kind == HostTimer.FORGET_COUNT:
-            self._sessions.forget_count(payload[_HOST_TIMER.size :], number)
+            self.session_table.forget_count(payload[_HOST_TIMER.size :], number)
             return
-        session = self._sessions.ending.get(number)  # Its last slots may have left meanwhile.
+        session = self.session_table.ending.get(number)  # Its last slots may have left meanwhile.
         if session is not None and not self._ending.slice(session):
             self._tables.begin()
             self._timers.arm(self.log_time_ms, HOST_TARGET, payload)
@@ -694,17 +661,8 @@ class Applier:
                 self._histories.of(key, target), context.timers, kind, context.log_time_ms, until
             )
 
-    def _moving(self) -> Moves:
-        moves = self._moves
-        if moves is None:
-            moves = self._moves = Moves(
-                self._rows, self._tables, self._slots, self._sessions, instances=self._instances,
-                histories=self._histories, context=self._context, arrived=self.arrived,
-            )
-        return moves
-
     def _move(self, record: Move) -> bytes:
-        moves = self._moving()
+        moves = self.moves
         answer = moves.apply(record)
         for number in moves.ending:
             self._tables.begin()

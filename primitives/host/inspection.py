@@ -31,11 +31,6 @@ class Inspection:
         self._sessions: Final = sessions
         self._instances: Final = instances
 
-    @property
-    def session_count(self) -> int:
-        """Returns the number of live sessions."""
-        return len(self._sessions.alive)
-
     def sessions_of(self, session_id: bytes) -> list[int]:
         """Returns the numbers of the live sessions with that id: more than one if some came with slots from
         other groups."""

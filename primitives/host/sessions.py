@@ -50,7 +50,7 @@ from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
-from quorate.primitives.wire.records import U16, U64, Register
+from quorate.primitives.wire.records import U16, U64, Command, CommandBatch, Register
 
 ENDED_COUNT_KEPT_MS: Final = 600_000
 """How long a group remembers the count of an ended session, in log time. So a repeated or delayed
@@ -302,6 +302,24 @@ class SessionTable:
         if session is not None:
             return _with_dedup(session, slot)
         return None if own is None or slot in own.barred else own
+
+    def is_taken(self, command: Command | CommandBatch, sequence: int) -> bool:
+        """Returns whether the command with that number of the same session and slot, or a later one, was
+        applied."""
+        found = self.of_client(command.slot, command.session_id, command.number)
+        dedup = None if found is None else found.dedups.get(command.slot)
+        return dedup is not None and sequence <= dedup.last
+
+    def registration(self, command: Command | CommandBatch) -> int:
+        """Returns the number of the registration here that a command belongs to, or 0. It differs from the
+        number in the command if the slot came from another group. Deferred replies, ended sessions and leases
+        have this number."""
+        session = self.of_client(command.slot, command.session_id, command.number)
+        return 0 if session is None else session.number
+
+    def closing(self) -> list[int]:
+        """Returns the numbers of live sessions that an administrator has closed."""
+        return [number for number, session in self.alive.items() if session.closing]
 
     def register(self, record: Register, revision: int, level: int) -> Registration:
         """Finds or creates the session of a registration. A new session has the number ``revision``.

@@ -15,7 +15,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.layout import HostTable, after, host_prefix, timer_slot
-from quorate.primitives.host.sessions import SlotSessions
+from quorate.primitives.host.sessions import Session, SlotSessions
 from quorate.primitives.host.tables import BufferedTable, Rows, Tables
 from quorate.primitives.host.timers import TimerCount, Timers, read_timer
 from quorate.primitives.wire.ids import GROUP_SLOT
@@ -129,6 +129,17 @@ class Slots:
     def is_frozen(self, slot: int) -> bool:
         """Returns whether the group owns the slot but does not serve it."""
         return any(slot in frozen.slots for frozen in self.frozen.values())
+
+    def owned(self) -> dict[int, int]:
+        """Returns the slots that the group owns, frozen ones included, with their epochs."""
+        slots = dict(self.epochs)
+        for frozen in self.frozen.values():
+            slots.update(frozen.slots)
+        return slots
+
+    def freezing(self, session: Session) -> list[Frozen]:
+        """Returns the freezes of slots in which the session has rows."""
+        return [one for one in self.frozen.values() if not one.slots.keys().isdisjoint(session.dedups)]
 
     # -- changes of ownership ------------------------------------------------------------------------------
 

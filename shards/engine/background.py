@@ -32,7 +32,7 @@ class Jobs:
         self.level_checks: Final = LevelChecks(context, send)
         self.members: Final = MemberChanges(context, send)
         self.moves: Final = Moves(context, send)
-        self.leaderships: Final = LeaderBalancer(context, sends_snapshot_to=snapshots.sends_to)
+        self.leaderships: Final = LeaderBalancer(context, sends_snapshot_to=snapshots.sender.sends_to)
         self.balancer: Final = Balancer(context, send, unfinished=self.members.unfinished)
         self.replica_comparisons: Final = ReplicaComparisons(context, send)
         self.state_hashes: Final = StateHashes(

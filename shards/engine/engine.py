@@ -202,7 +202,7 @@ class Engine:
 
     def start(self) -> None:
         """Loads every replica from the store. Raises ``StoreDamaged``."""
-        self.snapshots.clean(self._replicas.start())
+        self.snapshots.receiver.clean(self._replicas.start())
         self._retime()
         if self.cluster is not None:
             self._state_changed(self._clock.monotonic_ms())
@@ -258,7 +258,7 @@ class Engine:
             group for group, driver in self.groups.items()
             if driver.replica.is_voter and driver.replica.leader and not driver.replica.has_caught_up
         ]
-        return sorted({*behind, *self.snapshots.catching_up()})
+        return sorted({*behind, *self.snapshots.receiver.of_voters()})
 
     def _measurements(self) -> Counters:
         """The counters of this node, for its status."""
@@ -268,7 +268,7 @@ class Engine:
             **database_key,
             "usage": self._process.usage(len(self.groups)), "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
-            "snapshots": {"sent": self.snapshots.sent, "installed": self.snapshots.installed},
+            "snapshots": {"sent": self.snapshots.sender.sent, "installed": self.snapshots.receiver.installed},
         }
 
     def _reopen(self, stored: StoredReplica, previous: GroupDriver) -> GroupDriver:
@@ -281,7 +281,7 @@ class Engine:
         self.local_groups.active[driver.group] = self.local_groups.awake[driver.group] = driver
         self.moves.changed(driver)
         self._jobs.members.changed(driver)
-        self.snapshots.opened(stored)
+        self.snapshots.receiver.opened(stored)
 
     def _closed(self, driver: GroupDriver) -> None:
         group = driver.group
@@ -378,7 +378,7 @@ class Engine:
                 self.routing.route(origin, group, record)
         self._tick(now_ms)
         self.writer.retry()
-        self.snapshots.take_over()
+        self.snapshots.receiver.take_over()
         if not self._elections.is_idle and not self._replicas.are_missing:
             self._elections.round(now_ms)
         if not self._greetings.is_idle:
@@ -529,7 +529,7 @@ class Engine:
             self._state_changed(now_ms)
             # All nodes act on this state. They should not have to wait for the next heartbeat.
             if system.leads:
-                system.tell_commit()
+                system.replica.tell_commit()
                 self.local_groups.touch(system)
 
     def _state_changed(self, now_ms: int) -> None:
@@ -626,7 +626,7 @@ class Engine:
 
     def _on_up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         self._peers.up(now_ms, node, boot_id, levels)
-        self.snapshots.peer_up(now_ms, node, boot_id)
+        self.snapshots.sender.peer_up(now_ms, node, boot_id)
         self._jobs.state_hashes.peer_up(node)
 
     def _on_down(self, now_ms: int, node: NodeId) -> None:
@@ -640,7 +640,7 @@ class Engine:
     def _on_synced(self, round_number: int) -> None:
         self.writer.synced(round_number)
         self._continue_synced()
-        self.snapshots.synced()
+        self.snapshots.receiver.synced()
 
     def _on_propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
         self._proposed += 1

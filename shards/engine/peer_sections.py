@@ -58,7 +58,7 @@ class PeerSections:
         elif kind == SectionKind.SNAPSHOT:
             self._snapshot(now_ms, node, payload)
         elif kind == SectionKind.SNAPSHOT_REPLY:
-            self._snapshots.on_reply(now_ms, node, decode_reply(payload))
+            self._snapshots.sender.on_reply(now_ms, node, decode_reply(payload))
         else:
             self._dispatch.section(now_ms, node, kind, payload)
 
@@ -92,4 +92,4 @@ class PeerSections:
             driver.leadership.nodes.setdefault(message.sender, node)
             driver.step(message)
             self._groups.active[group] = driver
-            self._snapshots.on_part(now_ms, node, driver, message, part)
+            self._snapshots.receiver.on_part(now_ms, node, driver, message, part)

@@ -410,7 +410,7 @@ class World:
     def _note(self, numbering: Numbering) -> None:
         """Notes the session's number in the slot."""
         slot = numbering.slot
-        sessions = self.groups[self.owner[slot]].applier._sessions
+        sessions = self.groups[self.owner[slot]].applier.session_table
         found = sessions.of_client(slot, numbering.session_id, numbering.number)
         if found is not None and numbering.alive:
             numbering.there = found.dedups[slot].session
@@ -478,7 +478,7 @@ class World:
         if move.export is None:
             move.attempt += 1
             move.bodies.clear()
-            move.export = self.groups[move.source].applier.export(move.id, move.attempt, move.slots)
+            move.export = self.groups[move.source].applier.moves.export(move.id, move.attempt, move.slots)
         return move.export
 
     def copy(self, move: Moving, bytes_max: int = 300) -> bool:
@@ -504,7 +504,7 @@ class World:
             assert self.log(move, MoveStep.THAW, attempt=frozen.attempt) == Code.OK
         move.is_frozen = False
         if move.export is not None:
-            self.groups[move.source].applier.end_export(move.export)
+            self.groups[move.source].applier.moves.end_export(move.export)
         move.export = None
 
     def activate(self, move: Moving) -> None:
@@ -555,7 +555,7 @@ class World:
             assert still == moving, slot
         for at, group in enumerate(self.groups):
             state = group.state()
-            assert not group.applier._sessions.ending, "sessions are not cleaned up"
+            assert not group.applier.session_table.ending, "sessions are not cleaned up"
             for table in (HostTable.FROZEN, HostTable.STAGED, HostTable.CLAIMED):
                 assert not [key for key in state if key.startswith(host_prefix(GROUP_SLOT, table))], table
             timers = host_prefix(GROUP_SLOT, HostTable.TIMER)

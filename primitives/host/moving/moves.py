@@ -406,7 +406,8 @@ class Moves:
     # -- exports and flushes -------------------------------------------------------------------------------
 
     def export(self, move: int, attempt: int, slots: dict[int, int]) -> SlotExport:
-        """Starts to copy slots; see ``Applier.export``."""
+        """Starts to copy slots, given with their epochs, for a move to another group. They may be frozen
+        already. Call it between a flush's write and the next flush."""
         export = SlotExport(
             move, attempt, slots, rows=self._rows, owned=self._slots, sessions=self._sessions,
             context=self._context,
@@ -417,7 +418,7 @@ class Moves:
         return export
 
     def end_export(self, export: SlotExport) -> None:
-        """Forgets an export."""
+        """Forgets an export that is finished or given up."""
         if export in self._exports:
             self._exports.remove(export)
 

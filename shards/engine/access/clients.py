@@ -11,10 +11,11 @@ from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 class Clients:
     """The clients of a node, by the number of their connection."""
 
-    __slots__ = ("_name_of", "callers", "sessions")
+    __slots__ = ("callers", "name_of", "sessions")
 
     def __init__(self, name_of: Callable[[int], str]) -> None:
-        self._name_of: Final = name_of
+        self.name_of: Final = name_of
+        """Returns the name that a connection's client has given itself."""
         self.callers: Final[dict[int, Caller]] = {}
         """The identity of each client."""
         self.sessions: Final[dict[int, bytes]] = {}
@@ -23,10 +24,6 @@ class Clients:
     def caller(self, connection: int) -> Caller:
         """The identity of a connection's client."""
         return self.callers.get(connection, UNKNOWN_CALLER)
-
-    def name_of(self, connection: int) -> str:
-        """The name that a client has given itself."""
-        return self._name_of(connection)
 
     def closed(self, connection: int) -> None:
         """A connection is closed."""

@@ -169,8 +169,7 @@ def _find_session(driver: GroupDriver, arguments: list[Any]) -> list[int]:
 def describe_replica(driver: GroupDriver) -> GroupReport:
     """Describes a replica on this node. Values that only a leader knows are None at followers."""
     status, applier = driver.replica.status(), driver.applier
-    inspection = applier.inspection
-    names, more = inspection.count_names(NAMES_COUNTED_MAX)
+    names, more = applier.inspection.count_names(NAMES_COUNTED_MAX)
     replicas: list[Follower] = [
         {"replica": replica, "node": node, "match": status.match.get(replica)}
         for replica, node in sorted(driver.leadership.nodes.items())
@@ -180,7 +179,7 @@ def describe_replica(driver: GroupDriver) -> GroupReport:
         "term": status.term, "commit": status.commit, "applied": status.applied,
         "first": driver.log.first_index(), "last": status.last, "revision": applier.revision,
         "log_time_ms": applier.log_time_ms, "replicas": replicas,
-        "needs_snapshot": list(status.snapshot_needed), "sessions": inspection.session_count,
+        "needs_snapshot": list(status.snapshot_needed), "sessions": len(applier.session_table.alive),
         "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
         "cache_bytes": applier.cache_bytes,
     }

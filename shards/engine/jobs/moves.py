@@ -57,14 +57,14 @@ class Moves:
     def changed(self, driver: GroupDriver) -> None:
         """Notes that a replica was opened, leads frozen slots, or has applied a step of a move."""
         driver.applying.has_moved = False
-        if driver.applying.opened is not None and driver.applier.frozen:
+        if driver.applying.opened is not None and driver.applier.slots.frozen:
             self._frozen[driver.group] = None
         else:
             self._frozen.pop(driver.group, None)
         driver.reads.resume_listings()
         self._groups.touch(driver)
         for move in driver.intake.held.moves:
-            if move not in driver.applier.frozen and move not in self._running:
+            if move not in driver.applier.slots.frozen and move not in self._running:
                 driver.intake.resume(move, self._outbox)  # A previous leader had logged the end of the move.
         self._must_reconcile = True
 
@@ -131,7 +131,7 @@ class Moves:
 
     def _resume_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
         """Continues the moves of previous leaders that have frozen slots. Group 0 may have ended them."""
-        for number, frozen in driver.applier.frozen.items():
+        for number, frozen in driver.applier.slots.frozen.items():
             if number in self._running or state.next_move <= number:
                 continue  # This node's replica of group 0 may not know the move yet.
             ended = SlotMove(number, driver.group, NO_GROUP, tuple(frozen.slots))

@@ -180,7 +180,7 @@ class OutgoingMove:
         self._times: Final = [0, 0, 0, 0]
         """When requests began to wait, and when the slots were frozen, the rest was sent, and the target had
         activated the slots."""
-        frozen = driver.applier.frozen.get(self.id)
+        frozen = driver.applier.slots.frozen.get(self.id)
         if frozen is not None:  # By a previous leader, whose export is lost: see the trap above.
             self.attempt = frozen.attempt
             self.phase = Phase.REFUSE
@@ -215,7 +215,7 @@ class OutgoingMove:
 
     def _end_export(self) -> None:
         if self._export is not None:
-            self._driver.applier.end_export(self._export)
+            self._driver.applier.moves.end_export(self._export)
             self._export = None
 
     def _enter(self, phase: int) -> None:
@@ -234,7 +234,7 @@ class OutgoingMove:
                 self._driver.intake.left(self.id, self.slots, self._outbox)
                 self._report(now_ms)
                 self._enter(Phase.RELEASE)
-        elif self.id in self._driver.applier.frozen:
+        elif self.id in self._driver.applier.slots.frozen:
             self._enter(Phase.THAW)  # Only after the target has refused does a leader end a move like this.
         else:
             self._driver.intake.resume(self.id, self._outbox)
@@ -295,7 +295,7 @@ class OutgoingMove:
         self._unacknowledged.clear()
         self._repeats = self._activates = self._is_copied_once = False
         self._freeze_rows, self._flush = FREEZE_ROWS, None
-        self._export = self._driver.applier.export(self.id, self.attempt, self._epochs)
+        self._export = self._driver.applier.moves.export(self.id, self.attempt, self._epochs)
         return self._export
 
     def _copy(self, now_ms: int) -> None:
@@ -323,7 +323,7 @@ class OutgoingMove:
     def _may_freeze(self, now_ms: int) -> bool:
         """Whether no other slots of the source are frozen, and clients have renewed their leases since."""
         driver = self._driver
-        if driver.applier.frozen or driver.intake.held.moves:
+        if driver.applier.slots.frozen or driver.intake.held.moves:
             return False
         since_ms = now_ms - self._sender.freeze_ms.get(self.source, 0)
         return since_ms >= (CONFIRM_GAP_MS_MAX if driver.leases.unconfirmed else 0)
@@ -414,7 +414,7 @@ class OutgoingMove:
             else:
                 self._failed(now_ms, chunk)
         elif self.phase == Phase.THAW:
-            frozen = self._driver.applier.frozen.get(self.id)
+            frozen = self._driver.applier.slots.frozen.get(self.id)
             if frozen is None:
                 self._driver.intake.resume(self.id, self._outbox)
                 self._copy_again(now_ms)

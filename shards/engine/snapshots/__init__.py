@@ -3,5 +3,5 @@
 - ``sending.py``: at the leader, decides which followers get a snapshot, reads the state and sends it in parts
 - ``receiving.py``: at the follower, stores the parts, then replaces the replica's state in one write
 - ``wire.py``: the bytes of the parts and of the replies
-- ``snapshots.py``: what the engine calls, for both directions
+- ``snapshots.py``: holds the node's sender, receiver and backups, and runs them together
 """

@@ -215,10 +215,9 @@ class Backups:
         driver = self._groups.all[key[0]]
         if driver.applying.is_dirty or not driver.applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
-        applier = driver.applier
-        head = StateHead(
-            SNAPSHOT_VERSION, driver.applying.applied, applier.revision, applier.log_time_ms, applier.owned()
-        )
+        applier, applied = driver.applier, driver.applying.applied
+        slots = applier.slots.owned()
+        head = StateHead(SNAPSHOT_VERSION, applied, applier.revision, applier.log_time_ms, slots)
         view = self._store.state_snapshot(driver.group, driver.epoch)
         transfer = self._transfers[key] = _Transfer(head, view, self._beginning.pop(key))
         transfer.asked_ms = now_ms

@@ -197,8 +197,8 @@ class GroupWatches:
         self.streams = 0
         self.watched: Final[dict[bytes, WatchedPartition]] = {}
         self._applier = driver.applier
-        self._version = driver.applier.ownership_version
-        self._frozen: tuple[int, ...] = tuple(driver.applier.frozen)
+        self._version = driver.applier.slots.version
+        self._frozen: tuple[int, ...] = tuple(driver.applier.slots.frozen)
         """The moves whose slots the group serves no more."""
         self._revision = driver.applier.revision
         """Covered streams have had all events up to this revision."""
@@ -288,8 +288,8 @@ class GroupWatches:
         if events:
             self._push(events, outbox, ended)
         # After the push, so that covered streams get a slot's last events before they end.
-        frozen = tuple(self._applier.frozen)
-        if self._applier.ownership_version != self._version or frozen != self._frozen:
+        frozen = tuple(self._applier.slots.frozen)
+        if self._applier.slots.version != self._version or frozen != self._frozen:
             self._frozen = frozen
             self._check_owner(ended)
         # Only now: a stream that fell behind in the push resumes from the previous revision.
@@ -308,7 +308,7 @@ class GroupWatches:
         return stream.credit > 0 and EVENT_ID.unpack(stream.cursor)[0] <= self._revision
 
     def _check_owner(self, ended: list[tuple[ServedWatch, int, str]]) -> None:
-        self._version = self._applier.ownership_version
+        self._version = self._applier.slots.version
         for watched in self.watched.values():
             for stream in watched.streams:
                 request = stream.request

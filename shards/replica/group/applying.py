@@ -261,7 +261,7 @@ class Applying:
             for number, _, timeout_ms in self.applier.arrived:
                 self._leases.registered(now_ms, number, timeout_ms)
             arrived = {session.number for session in self.applier.arrived}
-            for number in self.applier.closing:
+            for number in self.applier.session_table.closing():
                 if number in arrived:
                     self._leases.closing(now_ms, number)
         self.applier.arrived.clear()
@@ -297,7 +297,7 @@ class Applying:
                 if answer is not None:
                     outbox.answer(origin, answer)
                 elif isinstance(record, Command):
-                    self.waiters.add_deferred(self.applier.registration(record), record, origin)
+                    self.waiters.add_deferred(self.applier.session_table.registration(record), record, origin)
                 if type(record) is not Command:
                     self._applied_own(record, answer, now_ms)
         if applied.deferred or applied.ended:

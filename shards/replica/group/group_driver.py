@@ -189,10 +189,6 @@ class GroupDriver:
                 return not self.is_quiesced or (self.leads and not self.may_quiesce(present))
         return False
 
-    def tell_commit(self) -> None:
-        """Tells the other replicas at once what is committed, if this one leads."""
-        self.replica.tell_commit()
-
     def peer_up(self, node: NodeId) -> bool:
         """Handles a new connection. Returns whether this replica leads, and the group has one on that node,
         which may not know this leader."""
@@ -400,10 +396,10 @@ class GroupDriver:
         replica.clock = self._log_time.now_ms(now_ms)
         self._uptime.resumed(now_ms)
         self.leases.elected(now_ms, self.applier.sessions)
-        for number in self.applier.closing:
+        for number in self.applier.session_table.closing():
             self.leases.closing(now_ms, number)
         # A previous leader froze these slots. Requests wait until the move's outcome is known.
-        for move, frozen in self.applier.frozen.items():
+        for move, frozen in self.applier.slots.frozen.items():
             self.intake.hold(move, frozen.slots, outbox)
             self.applying.has_moved = True  # The engine looks at the move.
         self.preferred_until_ms = 0

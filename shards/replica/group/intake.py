@@ -147,7 +147,7 @@ class Intake:
         """Whether these command numbers are in the log already. A command that this release refuses may have
         been logged by an older one: then the group has its answer, and applying it again changes nothing."""
         last = command.sequence if isinstance(command, Command) else command.sequence + len(command.args) - 1
-        return self._applier.is_taken(command, last)
+        return self._applier.session_table.is_taken(command, last)
 
     def _submit_query(
         self, origin: Origin, data: bytes, outbox: Outbox, table: PartitionTable | None

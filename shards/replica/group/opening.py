@@ -37,10 +37,11 @@ class PartitionLookup(NamedTuple):
 class Openings:
     """The partitions that one group is about to open, while this replica leads it."""
 
-    __slots__ = ("_asking", "_attempts", "_gone", "_parked", "_parked_count", "lookups")
+    __slots__ = ("_asking", "_attempts", "_gone", "_parked_count", "lookups", "parked")
 
     def __init__(self) -> None:
-        self._parked: dict[int, deque[tuple[Origin, bytes]]] = {}
+        self.parked: dict[int, deque[tuple[Origin, bytes]]] = {}
+        """Waiting requests, by slot. Do not change it."""
         self._asking: dict[int, PartitionLookup] = {}
         self._attempts: dict[int, int] = {}
         self._gone: dict[tuple[int, PrimitiveId, int], None] = {}
@@ -48,11 +49,6 @@ class Openings:
         self._parked_count = 0
         self.lookups: list[PartitionLookup] = []
         """Lookups for the engine to send."""
-
-    @property
-    def parked(self) -> dict[int, deque[tuple[Origin, bytes]]]:
-        """Waiting requests, by slot. Do not change it."""
-        return self._parked
 
     def is_gone(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
         """Whether a lookup has shown that the partition was deleted, or does not belong in ``slot``. Neither
@@ -69,13 +65,13 @@ class Openings:
         """Keeps a request until its slot's partition is open. False if too many wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
-        self._parked.setdefault(slot, deque()).append((origin, data))
+        self.parked.setdefault(slot, deque()).append((origin, data))
         self._parked_count += 1
         return True
 
     def park_again(self, slot: int, waited: deque[tuple[Origin, bytes]]) -> None:
         """Returns requests that :meth:`release` gave, behind those that wait for the slot by now."""
-        self._parked[slot].extend(waited)
+        self.parked[slot].extend(waited)
         self._parked_count += len(waited)
 
     def ask(self, lookup: PartitionLookup) -> None:
@@ -113,19 +109,19 @@ class Openings:
         """Ends the lookup for a slot, and returns the requests that waited, in the order they came."""
         self._asking.pop(slot, None)
         self._attempts.pop(slot, None)
-        waited = self._parked.pop(slot, None) or deque()
+        waited = self.parked.pop(slot, None) or deque()
         self._parked_count -= len(waited)
         return waited
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
         """Forgets the requests whose callers have ended, and returns their origins."""
-        dropped = drop_ended(self._parked, has_ended)
+        dropped = drop_ended(self.parked, has_ended)
         self._parked_count -= len(dropped)
         return dropped
 
     def clear(self) -> list[tuple[Origin, bytes]]:
         """Returns and forgets all requests, when the leadership is lost."""
-        waited = [item for slot in list(self._parked) for item in self.release(slot)]
+        waited = [item for slot in list(self.parked) for item in self.release(slot)]
         self._asking.clear()
         self.lookups.clear()
         return waited

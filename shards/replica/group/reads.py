@@ -126,10 +126,10 @@ class Reads:
                 continue
             origin, query, arrived_us = asked
             slot = query.slot
-            if query.read and query.bound > applier.revision and not applier.has_come(slot):
+            if query.read and query.bound > applier.revision and slot not in applier.slots.moved:
                 # A position may name a revision that the slot's previous owner reached after the move.
                 outbox.answer(origin, AHEAD)
-            elif slot == GROUP_SLOT and applier.frozen:
+            elif slot == GROUP_SLOT and applier.slots.frozen:
                 self._listings.append(asked)
             elif outbox.congestion.congested and outbox.congestion.blocks(origin):
                 left -= READ_COST_BYTES
@@ -181,7 +181,7 @@ class Reads:
     def _can_answer(self, query: Query) -> bool:
         """Whether the state here can answer the query. A partition that is not open here may exist all the
         same."""
-        if query.slot == GROUP_SLOT and self._applier.frozen:
+        if query.slot == GROUP_SLOT and self._applier.slots.frozen:
             return False
         if not self._applier.owns(query.slot, query.epoch):
             return False
@@ -216,11 +216,11 @@ class Reads:
         if not registration or left_at > max(asked.map_version, 0) or self._leases.is_closing(registration):
             given.gone.append([self._group, asked.number, *slot])
         elif not self._leases.is_expiring(registration):
-            given.confirmed.append([self._group, asked.number, self._applier.ownership_version, *slot])
+            given.confirmed.append([self._group, asked.number, self._applier.slots.version, *slot])
 
     def resume_listings(self) -> None:
         """Takes the queries for the group's names that waited, if no slot is frozen any more."""
-        if self._listings and not self._applier.frozen:
+        if self._listings and not self._applier.slots.frozen:
             for asked in self._listings:
                 self.linearizable.add(asked)
             self._listings.clear()

@@ -5,6 +5,7 @@ A cluster keeps the protocol that it was bootstrapped or restored with.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from quorate.raftgroup.ordering import Ordering
@@ -26,26 +27,11 @@ def open_replica(
     applied: Index, config: Config, random: Random, *, unsynced: bool = False,
 ) -> Ordering:
     """Opens a stored replica with the protocol that ``ordering`` names."""
-    if ordering == RAFT:
-        return Replica(
-            replica_id=replica,
-            membership=membership,
-            hard_state=hard_state,
-            log=log,
-            applied=applied,
-            config=config,
-            random=random,
-            unsynced=unsynced,
-        )
-    from quorate.raftgroup.nopaxos.replica import NoPaxosReplica  # which Raft's clusters do not load
+    protocol: Callable[..., Ordering] = Replica
+    if ordering != RAFT:
+        from quorate.raftgroup.nopaxos.replica import NoPaxosReplica  # which Raft's clusters do not load
 
-    return NoPaxosReplica(
-        replica_id=replica,
-        membership=membership,
-        hard_state=hard_state,
-        log=log,
-        applied=applied,
-        config=config,
-        random=random,
-        unsynced=unsynced,
+        protocol = NoPaxosReplica
+    return protocol(
+        replica, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
     )

@@ -107,7 +107,7 @@ class Pair:
         def log(group: Group, step: int, number: int = 0, body: bytes = b"") -> None:
             assert self.apply(encode_move(Move(step, self.epoch, 1, number, body)), group).code == Code.OK
 
-        export = source.applier.export(self.epoch, 1, slots)
+        export = source.applier.moves.export(self.epoch, 1, slots)
         log(source, MoveStep.FREEZE, 0, encode_slots(slots))
         source.state()
         while not export.is_complete:

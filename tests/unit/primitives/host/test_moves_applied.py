@@ -65,7 +65,7 @@ def staged(made: World) -> Moving:
 
 
 def progress(made: World, move: Moving) -> MoveProgress:
-    return made.groups[move.target].applier.move_progress(move.id)
+    return made.groups[move.target].applier.moves.progress(move.id)
 
 
 def test_a_lock_and_its_waiters_move_with_their_slot() -> None:
@@ -113,7 +113,7 @@ def test_a_frozen_slot_serves_nothing() -> None:
     applier = made.groups[0].applier
     numbering = made.clients[1].numberings[0]
     made.freeze(made.begin_move([0], 1))
-    assert applier.is_frozen(0)
+    assert applier.slots.is_frozen(0)
     assert not applier.owns(0, 1)
     command = Command(
         numbering.session_id, numbering.number, SlotId(0), 1, 9, 0, CATALOG_ID, 0, Type.SESSION,
@@ -228,7 +228,7 @@ def test_a_thaw_is_for_the_attempt_that_froze() -> None:
     made = world()
     move = staged(made)
     assert made.log(move, MoveStep.THAW, attempt=move.attempt - 1) == Code.CONDITION
-    assert made.groups[0].applier.is_frozen(0)
+    assert made.groups[0].applier.slots.is_frozen(0)
     assert made.log(move, MoveStep.THAW) == Code.OK
     assert made.log(move, MoveStep.THAW) == Code.OK
     assert made.groups[0].applier.owns(0, 1)
@@ -340,7 +340,7 @@ def hand_over(appliers: list[Applier], rows: list[MemoryRows], slot: int = 0) ->
         assert answer is not None
         assert answer[0] == Code.OK
 
-    export = source.export(1, 1, {slot: 1})
+    export = source.moves.export(1, 1, {slot: 1})
     log(source, MoveStep.FREEZE, 0, encode_slots({slot: 1}))
     source.flush(rows[0])
     while not export.is_complete:
@@ -370,7 +370,7 @@ def test_closing_a_session_closes_what_came_with_slots() -> None:
     numbers = applier.inspection.sessions_of(client.session_id)
     assert len(numbers) == 2
     made.apply(1, encode_close(Close(client.session_id, numbers[1])))
-    assert applier.closing == numbers
+    assert applier.session_table.closing() == numbers
 
 
 def test_malformed_steps_change_nothing() -> None:

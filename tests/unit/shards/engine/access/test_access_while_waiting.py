@@ -157,7 +157,7 @@ def test_what_waits_at_the_groups_leader_is_not_logged_without_its_right(
     if event == "cut off" and group == FAR:
         leader.peer_up(users.node.node, users.node.engine.boot_id)
     held.release()
-    assert driver.applier.is_taken(command, command.sequence) is is_kept
+    assert driver.applier.session_table.is_taken(command, command.sequence) is is_kept
     users.last[slot] += is_kept
     users.turn_to(GROUP)
 
@@ -186,7 +186,7 @@ def test_what_waits_for_slots_that_move_is_dropped_without_its_right(
         users.log(role_record("passing", USERS["reader"]))
     users.run(200)
     assert len(driver.intake.held.end(1)) == (event == "nothing")
-    assert not driver.applier.is_taken(command, command.sequence)
+    assert not driver.applier.session_table.is_taken(command, command.sequence)
     users.turn_to(GROUP)
 
 

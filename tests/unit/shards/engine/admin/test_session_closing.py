@@ -47,7 +47,7 @@ def test_a_closing_session_is_replicated_and_lives_until_it_expires() -> None:
     assert group.applier.closed == [who.number], "again it does nothing"
     group.applier.flush(group.rows)
     again = Applier(GroupId(1), group.rows, machines())
-    assert again.closing == [who.number]
+    assert again.session_table.closing() == [who.number]
     assert again.session(who.number) is not None
     (answer,) = group.apply(encode_register(Register(who.id, 1, 10_000)))
     assert answer is not None
@@ -77,4 +77,4 @@ def test_a_new_leader_knows_the_closing_sessions() -> None:
     led = Led()
     _, number = led.commit(1, 3, proposed_in=3)
     led.driver.applier.apply(encode_entry(0, [encode_close(Close(SESSION_ID, number))]))
-    assert led.driver.applier.closing == [number]
+    assert led.driver.applier.session_table.closing() == [number]
