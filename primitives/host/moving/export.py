@@ -1,6 +1,6 @@
 """Copies slots from the group that owns them, for a move to another group.
 
-The leader of the source makes a :class:`SlotExport` with ``Applier.export``, and then
+The leader of the source makes a :class:`SlotExport` with ``Moves.export``, and then
 
 1. logs each body of :meth:`SlotExport.stage` in the target as ``MoveStep.STAGE``, numbered from 0,
    while the group serves the slots. Each flush of the applier tells the export what changed;
