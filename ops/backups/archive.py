@@ -102,7 +102,6 @@ class BackupWriter:
         file.write(_START.pack(MAGIC, VERSION))
 
     def add(self, kind: int, content: bytes) -> None:
-        """Adds a record."""
         digest = hashlib.sha256(content).digest()
         if kind == Kind.ROWS and self._chunks is not None:
             size = self._share(self._chunks, digest, content)
@@ -156,7 +155,6 @@ class BackupWriter:
 
 
 def chunk_path(chunks: Path, digest: bytes) -> Path:
-    """The file of a shared chunk."""
     name = digest.hex()
     return chunks / name[:2] / name
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.ops.backups.restoring import Summary, fill
-from quorate.ops.cli.exits import Failure, notice
+from quorate.ops.cli.exits import Failure, notice, reported_as
 from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
@@ -68,14 +68,12 @@ class _Workplace:
 
 @contextmanager
 def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
-    try:
-        with (
-            closing(DatabaseConnection(url, PATIENCE_S)) as connection,
-            closing(CacheDirectory(None, StoreSettings())) as cache,
-        ):
-            yield _Workplace(PostgresJournal(connection, schema), cache)
-    except (JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged) as error:
-        raise Failure(str(error)) from None
+    with (
+        reported_as(Failure, JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged),
+        closing(DatabaseConnection(url, PATIENCE_S)) as connection,
+        closing(CacheDirectory(None, StoreSettings())) as cache,
+    ):
+        yield _Workplace(PostgresJournal(connection, schema), cache)
 
 
 def restore(path: Path, url: str, schema: str, groups: int | None) -> tuple[Summary, Restored]:

@@ -7,7 +7,7 @@ import shutil
 import struct
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -16,7 +16,7 @@ import xxhash
 
 from quorate.ops.backups.archive import BackupDamaged, BackupReader, Kind, Record, count_entries
 from quorate.ops.backups.retention import backups_in, last_saved
-from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.exits import Failure, reported_as
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
@@ -160,12 +160,10 @@ def restore(path: Path, data: Path, name: str, wishes: Wishes) -> tuple[Summary,
     """Creates the data directory of a node that is the whole cluster, with everything in a backup. If that
     fails or is interrupted, the directory is left as it was. Raises :class:`BackupDamaged`, Failure."""
     existed = data.exists()
-    try:
+    with reported_as(Failure, DirectoryRefused, StoreDamaged):
         _remove_unfinished(data)
         check_no_further_stores(data)
         directory = StoreDirectory.open(data, name)
-    except (DirectoryRefused, StoreDamaged) as error:
-        raise Failure(str(error)) from None
     try:
         directory.mark_unfinished(restores=True)
         outcome = _restore(path, directory, wishes)
@@ -185,12 +183,9 @@ def restore(path: Path, data: Path, name: str, wishes: Wishes) -> tuple[Summary,
 
 
 def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Summary, Restored]:
-    store = RocksStore.open(directory)
-    try:
+    with closing(RocksStore.open(directory)) as store:
         summary, restored, admission = fill(path, store, directory.name, directory.store_id, wishes)
         store.sync()
-    finally:
-        store.close()
     directory.raise_level(LEVEL)
     directory.record_admission(admission)
     return summary, restored

@@ -205,7 +205,8 @@ class Saving:
     async def _group(self, group: int) -> None:
         for _ in range(_TRIES_MAX):
             try:
-                await self._transfer(group)
+                async with aclosing(_rows(self._client, group)) as rows:
+                    await self._store(group, rows)
                 return
             except _Lost:  # The group has another leader, which begins again.
                 await trio.sleep(_PAUSE_S)
@@ -215,12 +216,8 @@ class Saving:
                 return  # The group was removed. Others have its slots.
         raise Failure(f"the leader of group {group} changes all the time")
 
-    async def _transfer(self, group: int) -> None:
-        """Saves the state of a group. Raises :class:`_Lost` if that has to begin again."""
-        async with aclosing(_rows(self._client, group)) as rows:
-            await self._store(group, rows)
-
     async def _store(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
+        """Saves the state of a group. Raises :class:`_Lost` if that has to begin again."""
         _, head = await anext(rows)
         await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
         chunk: list[bytes] = []

@@ -9,15 +9,15 @@ import codecs
 import inspect
 import json
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Sequence
 from io import TextIOWrapper
-from typing import Any, Final, TypeVar
+from typing import Any, Final
+
+import trio
 
 from quorate.ops.cli.exits import DONE, UsageError, report
 from quorate.ops.cli.program import App, Command, UnknownOption
 from quorate.primitives.registry import TYPES
-
-T = TypeVar("T")
 
 _HELP: Final = ("--help", "-h")
 GLOBAL_OPTIONS: Final = (
@@ -101,7 +101,7 @@ class Program(App):
 
             raise UsageError(unknown_option(error)) from None
         result = found.function(*given, **named)
-        return _wait_for(result) if inspect.iscoroutine(result) else result
+        return trio.run(lambda: result) if inspect.iscoroutine(result) else result
 
     def find(self, tokens: Sequence[str]) -> tuple[App | Command, str, list[str]]:
         """The command or group that ``tokens`` name, its path, and the tokens after it. Raises UsageError."""
@@ -120,15 +120,6 @@ class Program(App):
                 return Command(found, path), path, rest
             app = found
         return app, path, rest
-
-
-def _wait_for(result: Coroutine[Any, Any, T]) -> T:
-    import trio
-
-    async def wait() -> T:
-        return await result
-
-    return trio.run(wait)
 
 
 def build() -> Program:
@@ -152,16 +143,13 @@ def move_global_options(tokens: Sequence[str]) -> list[str]:
     end = tokens.index("--") if "--" in tokens else len(tokens)
     kept: list[str] = []
     moved: list[str] = []
-    at = 0
-    while at < end:
-        token = tokens[at]
-        at += 1
+    before = iter(tokens[:end])
+    for token in before:
         if token in GLOBAL_OPTIONS:
-            if at == end:
+            if (value := next(before, None)) is None:
                 raise UsageError(f"{token} needs a value")
-            moved += [token, tokens[at]]
-            at += 1
-        elif token.startswith(tuple(f"{option}=" for option in GLOBAL_OPTIONS)):
+            moved += [token, value]
+        elif token.partition("=")[0] in GLOBAL_OPTIONS:
             moved.append(token)
         else:
             kept.append(token)

@@ -11,6 +11,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeVar
 
+from quorate.ops.cli.output import Format
 from quorate.ops.cli.program import Group, Parameter
 from quorate.ops.cli.values import parse_read, parse_seconds, parse_whole, show_seconds
 from quorate.primitives.handles.handle import ReadLevel
@@ -175,3 +176,7 @@ ElementArgument = Annotated[Key, Meaning.ELEMENT]
 ValueKind = Literal["json", "text", "bytes"]
 KeyKind = Literal["text", "int", "hex"]
 ReadOption = Annotated[ReadLevel, read_by(parse_read, "LEVEL"), Parameter(group=GLOBAL, show_default=False)]
+FormatOption = Annotated[Format, Parameter(name=["--write", "-w"])]
+GlobalFormat = Annotated[FormatOption, Parameter(group=GLOBAL)]
+"""The same among the global options in help."""
+OutputFile = Annotated[Path | None, Parameter(name=["--output", "-o"])]

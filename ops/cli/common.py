@@ -14,7 +14,15 @@ from typing import Annotated, Any, Final, TypedDict, TypeVar
 import anyio
 import trio
 
-from quorate.ops.cli.arguments import GLOBAL, ContextName, GivenCluster, GivenFile, GivenFileName, Seconds
+from quorate.ops.cli.arguments import (
+    GLOBAL,
+    ContextName,
+    FormatOption,
+    GivenCluster,
+    GivenFile,
+    GivenFileName,
+    Seconds,
+)
 from quorate.ops.cli.contexts import VARIABLE as CONTEXT_VARIABLE
 from quorate.ops.cli.contexts import Context, read_contexts
 from quorate.ops.cli.exits import (
@@ -26,8 +34,8 @@ from quorate.ops.cli.exits import (
     Failure,
     UsageError,
     notice,
+    reported_as,
 )
-from quorate.ops.cli.output import Format
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.signals import ENDING, received
 from quorate.ops.cli.tracing import export_traces, share_of_traces
@@ -65,7 +73,7 @@ _HINT: Final = "; --wait 30s waits for a cluster that is starting"
 class CommonOptions:
     """Options of every command that talks to a cluster."""
 
-    write: Annotated[Format, Parameter(name=["--write", "-w"])] = "table"
+    write: FormatOption = "table"
     """Output format."""
     url: Annotated[str | None, Parameter(metavar="URL"), GivenCluster] = None
     """Address of the cluster: quorate://HOST:PORT[,HOST:PORT…][/NAMESPACE]. Default: $QUORATE_URL, or
@@ -161,10 +169,8 @@ class Naming(CommonOptions):
 
     def full_name(self, name: str) -> str:
         """The name by which the cluster knows a primitive. Raises UsageError if there can be none."""
-        try:
+        with reported_as(UsageError, TypeError, ValueError, QuorateError):
             return full_name(self.together, name)
-        except (TypeError, ValueError, QuorateError) as error:
-            raise UsageError(str(error)) from None
 
 
 NAMING: Final = Naming()
@@ -176,14 +182,12 @@ async def connected(common: CommonOptions, *, tells: bool = True, **options: Any
     error that it has lost its last node, and that it has reached one again."""
     tracing = share_of_traces()
     anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
-    try:
+    with reported_as(UsageError, ImportError, ValueError):
         where = parse_url(common.address)
         connection = attach(
             where.addresses, namespace=where.namespace, tell=_tell if tells else None,
             tracing=tracing, **common.identity(), **options,
         )
-    except (ImportError, ValueError) as error:
-        raise UsageError(str(error)) from None
     try:
         async with connection as client:
             yield client

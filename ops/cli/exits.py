@@ -6,7 +6,8 @@ import os
 import re
 import sys
 import traceback
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import trio
@@ -57,6 +58,24 @@ class UsageError(Failure):
 
     def __init__(self, text: str) -> None:
         super().__init__(text, USAGE)
+
+
+@contextmanager
+def reported_as(failure: type[Failure], *kinds: type[Exception]) -> Iterator[None]:
+    """Turns errors of these ``kinds`` into a ``failure`` with the same text."""
+    try:
+        yield
+    except kinds as error:
+        raise failure(str(error)) from None
+
+
+@contextmanager
+def trying_to(action: str) -> Iterator[None]:
+    """Turns an OSError into the Failure ``cannot ACTION: REASON``."""
+    try:
+        yield
+    except OSError as error:
+        raise Failure(f"cannot {action}: {(error.strerror or str(error)).lower()}") from None
 
 
 def notice(text: str, priority: int = NOTICE) -> None:

@@ -76,6 +76,11 @@ class Rows:
 Result = Answer | Rows
 
 
+def answer_with(**record: Any) -> Answer:
+    """The answer with these fields. ``table`` and ``simple`` print the value of the last one."""
+    return Answer(record, show([*record.values()][-1]))
+
+
 def met(record: Row, done: bool, *, as_: str = "done", otherwise: int = CONDITION) -> Answer:
     """The answer of a conditional command: the exit code tells whether it was ``done``, in JSON also the
     field ``as_``."""
@@ -187,7 +192,6 @@ class LiveWriter:
         self._count = 0
 
     async def write(self, row: Row) -> None:
-        """Prints a row."""
         if not _readable(row):
             return
         if self._format == "table":
@@ -255,14 +259,9 @@ def quoted(text: str) -> str:
 
 
 def _simple(column: str | Column, row: Row) -> str:
-    if isinstance(column, str):
-        return _plain(row.get(column))
-    value = row.get(column.name)
-    return quoted(",".join(map(show, value))) if isinstance(value, list) else _plain(value)
-
-
-def _plain(value: Any) -> str:
-    """A value as a column of ``simple``."""
+    value = row.get(column if isinstance(column, str) else column.name)
+    if isinstance(column, Column) and isinstance(value, list):
+        value = ",".join(map(show, value))
     return quoted(value) if isinstance(value, str) else to_json(value)
 
 
@@ -278,7 +277,6 @@ def _cells(columns: Columns, row: Row) -> list[str]:
 
 
 def simple_rows(columns: Columns, rows: Sequence[Row]) -> str:
-    """Rows in the format ``simple``."""
     return "\n".join("\t".join(_simple(column, row) for column in columns) for row in rows)
 
 

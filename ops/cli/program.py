@@ -292,11 +292,9 @@ class App:
         return target
 
     def __iter__(self) -> Iterator[str]:
-        """The names of its commands."""
         return iter(self._commands)
 
     def __contains__(self, name: object) -> bool:
-        """Whether it has such a command."""
         return name in self._commands
 
     def about(self, name: str) -> str:

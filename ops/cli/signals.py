@@ -7,7 +7,7 @@ import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -27,6 +27,17 @@ def not_ignored(numbers: set[signal.Signals]) -> set[signal.Signals]:
     """``numbers`` without the ignored signals. ``nohup`` starts a program with HUP ignored, and a shell
     script starts background jobs with INT and QUIT ignored; installing a handler would undo that."""
     return {number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN}
+
+
+@contextmanager
+def handled(handler: Callable[[int, Any], object], *numbers: signal.Signals) -> Iterator[None]:
+    """Installs ``handler`` for the time of a block. Ignored signals stay ignored."""
+    before = {number: signal.signal(number, handler) for number in not_ignored(set(numbers))}
+    try:
+        yield
+    finally:
+        for number, previous in before.items():
+            signal.signal(number, previous)
 
 
 @contextmanager

@@ -9,17 +9,20 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.exits import Failure, trying_to
 from quorate.router.small_files import decode_text, encoding_of
 
 
 def read_table(path: Path) -> dict[str, Any]:
     """The contents of a file, with its keys as written. Raises Failure."""
-    try:
+    with trying_to(f"read {path}"):
         content = path.read_bytes()
-    except OSError as error:
-        raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
-    text = _decoded(path, content).replace("\r\n", "\n").replace("\r", "\n")
+    try:
+        text = decode_text(content).replace("\r\n", "\n").replace("\r", "\n")
+    except UnicodeDecodeError as error:
+        encoding = encoding_of(content).removesuffix("-sig")
+        line = content.count(b"\n", 0, error.start) + 1
+        raise Failure(f"{path} is not {encoding.upper()} text in line {line}; save it as UTF-8") from None
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -34,12 +37,3 @@ def read_table(path: Path) -> dict[str, Any]:
 def key_of(written: str) -> str:
     """The name of a key, which may be written with capitals and underscores."""
     return written.strip().lower().replace("_", "-")
-
-
-def _decoded(path: Path, content: bytes) -> str:
-    try:
-        return decode_text(content)
-    except UnicodeDecodeError as error:
-        encoding = encoding_of(content).removesuffix("-sig")
-        line = content.count(b"\n", 0, error.start) + 1
-        raise Failure(f"{path} is not {encoding.upper()} text in line {line}; save it as UTF-8") from None

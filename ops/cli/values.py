@@ -11,7 +11,7 @@ import shlex
 from datetime import datetime
 from typing import Any, Final, NoReturn
 
-from quorate.ops.cli.exits import UsageError, notice
+from quorate.ops.cli.exits import UsageError, notice, reported_as
 from quorate.ops.cli.sources import source
 from quorate.primitives.errors import BadPosition
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
@@ -85,10 +85,8 @@ def parse_value(typed: str, *, as_text: bool = False, value_as: str = "json") ->
             value = _parsed(value, None if found is None else found.name)
             if isinstance(typed, DoubleQuoted) and found is None:
                 typed.compare(value)
-    try:
+    with reported_as(UsageError, TypeError):
         encode_value(value)
-    except TypeError as error:
-        raise UsageError(str(error)) from None
     return value
 
 
@@ -143,10 +141,8 @@ def parse_key(text: str, kind: str = "text") -> Key:
         key: Key = str(text) if kind == "text" else int(text) if kind == "int" else bytes.fromhex(text)
     except ValueError:
         raise UsageError(f"the key {text!r} does not fit --key-as {kind}") from None
-    try:
+    with reported_as(UsageError, TypeError):
         encode_key(key)
-    except TypeError as error:
-        raise UsageError(str(error)) from None
     return key
 
 

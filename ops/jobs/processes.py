@@ -52,11 +52,9 @@ def descendants(session: int, known: Iterable[int] = ()) -> set[int]:
 
     Without a usable /proc, those of ``known`` that exist: process ids, and negative ids of process groups.
     """
-    try:
+    with suppress(OSError):
         if os.readlink("/proc/self") == str(os.getpid()):
             return _from_proc(session)
-    except OSError:
-        pass
     return {target for target in known if _exists(target)}
 
 

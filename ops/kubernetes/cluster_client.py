@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.common import administer
-from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice
+from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice, reported_as
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
@@ -24,10 +24,8 @@ PAUSE_S: Final = 1.0
 @asynccontextmanager
 async def reached(addresses: Sequence[str], tls: Tls | None) -> AsyncIterator[Client]:
     """A client that has reached a node. Raises Failure if none answers, or ``tls`` cannot be used."""
-    try:
+    with reported_as(Failure, CertificateError):
         credentials = None if tls is None else Credentials(tls)
-    except CertificateError as error:
-        raise Failure(str(error)) from None
     async with attach(addresses, credentials=credentials) as client:
         with trio.move_on_after(ANSWER_S) as limit:
             try:

@@ -14,12 +14,12 @@ import trio
 from quorate.ops.cli.common import cancel_when_ended
 from quorate.ops.cli.exits import DONE, INTERRUPTED, explain
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
-from quorate.ops.kubernetes.backups import Backups
+from quorate.ops.kubernetes.backups import look_at_backup
 from quorate.ops.kubernetes.clusters import Clusters
 from quorate.ops.kubernetes.leading import Lease
 from quorate.ops.kubernetes.objects import GROUP, VERSION
 from quorate.ops.kubernetes.outcomes import Condition, Outcome, status_of
-from quorate.ops.kubernetes.primitives import Primitives
+from quorate.ops.kubernetes.primitives import look_at_primitive
 from quorate.ops.kubernetes.watching import Key, Watched, key_of
 from quorate.primitives.backoff import Pauses
 from quorate.router.tls.certificates import Tls
@@ -57,8 +57,8 @@ class Controller:
         self._scope: Final = "" if everywhere else namespace
         clusters = Clusters(api, namespace, image, tls, addresses)
         self._looks: Final[dict[str, Look]] = {
-            "clusters": clusters.look, "primitives": Primitives(api, clusters).look,
-            "backups": Backups(api, clusters).look,
+            "clusters": clusters.look, "primitives": partial(look_at_primitive, api, clusters),
+            "backups": partial(look_at_backup, api, clusters),
         }
         self._kinds: Final = {"Cluster": "clusters", "Primitive": "primitives", "Backup": "backups"}
 
@@ -68,9 +68,6 @@ class Controller:
             kept: dict[tuple[str, Key], trio.Event] = {}
             """The event that wakes the task of each resource."""
             watched: dict[str, Watched] = {}
-
-            async def keep(plural: str, key: Key) -> None:
-                await self._keep(plural, key, watched[plural], kept)
 
             def changed(plural: str, item: Object) -> None:
                 key = key_of(item)
@@ -86,7 +83,7 @@ class Controller:
                     kept[plural, key].set()
                 elif key in watched[plural].objects:
                     kept[plural, key] = trio.Event()
-                    nursery.start_soon(keep, plural, key)
+                    nursery.start_soon(self._keep, plural, key, watched[plural], kept)
 
             def owned_changed(item: Object) -> None:
                 namespace, _ = key_of(item)

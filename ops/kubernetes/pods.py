@@ -31,7 +31,6 @@ class Place:
         return f"{self.stateful_set}-{ordinal}"
 
     def host(self, ordinal: int) -> str:
-        """The host name of a pod."""
         return self._hosts.replace("{pod}", self.pod(ordinal)).replace("{ordinal}", str(ordinal))
 
     def others(self, count: int) -> list[int]:

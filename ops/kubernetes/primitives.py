@@ -19,49 +19,43 @@ _ENDING: Final = "because it is being terminated"
 """How the API server refuses new objects in a namespace that is being deleted."""
 
 
-class Primitives:
-    """Looks after ``Primitive`` resources."""
+async def look_at_primitive(api: Api, clusters: Clusters, resource: Object) -> Outcome:
+    """Creates the primitive. May be repeated at any time."""
+    metadata, spec = resource["metadata"], resource["spec"]
+    cluster = await api.find(path_of(VERSION, "clusters", metadata["namespace"], spec["cluster"]))
+    if metadata.get("deletionTimestamp"):
+        await _remove_finalizer(api, clusters, cluster, resource)
+        return Outcome([Condition("Ready", False, "Deleted")])
+    if cluster is None:
+        return _not_ready("NoCluster", f"there is no cluster {spec['cluster']}")
+    try:
+        await clusters.removals.settle(cluster, resource)
+        await _remove_finalizer(api, clusters, None, resource)
+        async with clusters.reached(cluster) as client:
+            await _create(client, resource)
+    except (Failure, QuorateError, ValueError) as error:
+        return _not_ready(type(error).__name__, str(error))
+    return Outcome([Condition("Ready", True, "Exists")])
 
-    def __init__(self, api: Api, clusters: Clusters) -> None:
-        self._api: Final = api
-        self._clusters: Final = clusters
 
-    async def look(self, resource: Object) -> Outcome:
-        """Creates the primitive. May be repeated at any time."""
-        metadata, spec = resource["metadata"], resource["spec"]
-        cluster = await self._api.find(path_of(VERSION, "clusters", metadata["namespace"], spec["cluster"]))
-        if metadata.get("deletionTimestamp"):
-            await self._remove_finalizer(cluster, resource)
-            return Outcome([Condition("Ready", False, "Deleted")])
-        if cluster is None:
-            return _not_ready("NoCluster", f"there is no cluster {spec['cluster']}")
+async def _remove_finalizer(api: Api, clusters: Clusters, cluster: Object | None, resource: Object) -> None:
+    """Removes the finalizer of an earlier release. With ``cluster``, first records what that release has
+    not. The resource's version makes this a conflict if another program has changed the finalizers."""
+    metadata = resource["metadata"]
+    if FINALIZER not in metadata.get("finalizers", ()):
+        return
+    if cluster is not None:
         try:
-            await self._clusters.removals.settle(cluster, resource)
-            await self._remove_finalizer(None, resource)
-            async with self._clusters.reached(cluster) as client:
-                await _create(client, resource)
-        except (Failure, QuorateError, ValueError) as error:
-            return _not_ready(type(error).__name__, str(error))
-        return Outcome([Condition("Ready", True, "Exists")])
-
-    async def _remove_finalizer(self, cluster: Object | None, resource: Object) -> None:
-        """Removes the finalizer of an earlier release. With ``cluster``, first records what that release has
-        not. The resource's version makes this a conflict if another program has changed the finalizers."""
-        metadata = resource["metadata"]
-        if FINALIZER not in metadata.get("finalizers", ()):
-            return
-        if cluster is not None:
-            try:
-                await self._clusters.removals.settle(cluster, resource)
-            except ApiError as error:
-                if _ENDING not in str(error):  # Then the cluster goes, too.
-                    raise
-        changes = {
-            "finalizers": [one for one in metadata["finalizers"] if one != FINALIZER],
-            "resourceVersion": metadata["resourceVersion"],
-        }
-        path = path_of(VERSION, "primitives", metadata["namespace"], metadata["name"])
-        await self._api.merge(path, {"metadata": changes})
+            await clusters.removals.settle(cluster, resource)
+        except ApiError as error:
+            if _ENDING not in str(error):  # Then the cluster goes, too.
+                raise
+    changes = {
+        "finalizers": [one for one in metadata["finalizers"] if one != FINALIZER],
+        "resourceVersion": metadata["resourceVersion"],
+    }
+    path = path_of(VERSION, "primitives", metadata["namespace"], metadata["name"])
+    await api.merge(path, {"metadata": changes})
 
 
 def _not_ready(reason: str, message: str) -> Outcome:

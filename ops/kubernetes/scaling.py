@@ -38,14 +38,12 @@ class Step(NamedTuple):
 
 def next_step(seen: Seen, wanted: int) -> Step:
     """Adds or removes one pod at a time, and only while the cluster is healthy without it."""
-    if seen.replicas == wanted and seen.pods <= wanted:
-        gone = _leftover(seen)
-        return Step(wanted, f"{gone} is still leaving the cluster" if gone else "", gone)
     if seen.pods > seen.replicas:
         return Step(seen.replicas, f"{seen.name}-{seen.replicas} hands its data to other nodes")
-    gone = _leftover(seen)
-    if gone:
+    if gone := _leftover(seen):
         return Step(seen.replicas, f"{gone} is still leaving the cluster", gone)
+    if seen.replicas == wanted:
+        return Step(wanted)
     grows = wanted > seen.replicas
     problem = _problem(seen, None if grows else f"{seen.name}-{seen.replicas - 1}")
     if problem:
@@ -55,7 +53,7 @@ def next_step(seen: Seen, wanted: int) -> Step:
 
 def _leftover(seen: Seen) -> str:
     """A node whose pod is gone for good, because it had no time to leave."""
-    if seen.cluster is None or seen.pods > seen.replicas:
+    if seen.cluster is None:
         return ""
     for node in seen.cluster["nodes"]:
         name = host_of_node(node["name"])

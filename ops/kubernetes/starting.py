@@ -18,8 +18,7 @@ from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
-from quorate.ops.nodes.health_port import answering
-from quorate.ops.nodes.host_processes import Plan
+from quorate.ops.nodes.host_processes import Plan, answering
 from quorate.ops.nodes.hosts import parse_address
 from quorate.ops.nodes.options import Options, merge
 from quorate.router.client.client import Client

@@ -26,7 +26,6 @@ Key = tuple[str, str]
 
 
 def key_of(item: Object) -> Key:
-    """The key of an object."""
     metadata = item["metadata"]
     return metadata["namespace"], metadata["name"]
 
@@ -38,8 +37,6 @@ class Watched:
         """``changed`` is called with each object that is new, has changed or is deleted. ``selector``: labels
         that the objects have."""
         self.objects: Final[dict[Key, Object]] = {}
-        self.known: Final = trio.Event()
-        """Set once the first list is here."""
         self._api: Final = api
         self._path: Final = path
         self._changed: Final = changed
@@ -83,7 +80,6 @@ class Watched:
         self.objects.clear()
         self.objects.update(present)
         self._version = found["metadata"]["resourceVersion"]
-        self.known.set()
         for key, item in (previous | present).items():
             if previous.get(key) != present.get(key):
                 self._changed(item)

@@ -48,8 +48,6 @@ class Replica:
         self._node: Final = NodeThread(checked)
         self._config: Final = checked
         self._credentials: Credentials | None = None
-        self._name: Final = checked.name
-        self._data: Final = checked.data
         self._has_begun = False
         self._sessions: Final[WeakSet[Sessions]] = WeakSet()
         """The sessions of the clients. They are tracked in place of the clients, which a handle may
@@ -58,7 +56,7 @@ class Replica:
     @property
     def name(self) -> str:
         """The node's name."""
-        return self._name
+        return self._config.name
 
     def __enter__(self) -> Self:
         if self._has_begun:
@@ -92,12 +90,9 @@ class Replica:
         """Waits until clients are served and every group with a local replica has a leader, which needs a
         majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
         self._check_running()
-        if not reached(self._is_ready, timeout):
-            raise TimeoutError(f"{self._name} was not ready after {timeout:g} s")
+        if not reached(lambda seconds: bool(wait([self._node.ready], seconds).done), timeout):
+            raise TimeoutError(f"{self.name} was not ready after {timeout:g} s")
         self._node.ready.result()
-
-    def _is_ready(self, seconds: float) -> bool:
-        return bool(wait([self._node.ready], seconds).done)
 
     def client(
         self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
@@ -127,7 +122,7 @@ class Replica:
             raise RuntimeError("the Replica is not running; use it inside its `with` block")
 
     def __repr__(self) -> str:
-        return f"<replica {self._name} at {self._data}>"
+        return f"<replica {self.name} at {self._config.data}>"
 
 
 def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:

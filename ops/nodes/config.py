@@ -18,13 +18,7 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.logs import Level
 from quorate.ops.nodes.database import check_schema, check_url, url_of_environment
 from quorate.ops.nodes.hosts import Address, parse_address
-from quorate.ops.nodes.options import (
-    DECLARED,
-    Options,
-    check_node_name,
-    flag_of,
-    up_to,
-)
+from quorate.ops.nodes.options import DECLARED, Options, check_node_name, flag_of, up_to
 from quorate.ops.nodes.own_address import own_address
 from quorate.router.addresses import ANY_IPV6, numeric_address
 from quorate.router.tls.certificates import Tls

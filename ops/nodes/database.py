@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Annotated, Final
 
-from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.exits import Failure, UsageError, reported_as
 from quorate.ops.cli.program import Parameter
 
 DatabaseUrl = Annotated[str, Parameter(metavar="URL")]
@@ -67,7 +67,5 @@ def directory_or_database(
     for flag, value in of_directory.items():
         if value:
             raise UsageError(f"--{flag} is for a Raft node's directory: leave it out with a database")
-    try:
+    with reported_as(UsageError, Failure):
         return check_url(url), check_schema(schema)
-    except Failure as error:
-        raise UsageError(str(error)) from None

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from quorate.ops.nodes.fitness import Finding, judged
+from quorate.ops.nodes.fitness import Finding, judged, percentiles
 
 ROUND_TRIP_WEAK_MS: Final = 5.0
 """The zones of one region are less than 2 ms apart."""
@@ -76,7 +76,7 @@ def judge(database: Database, takeover_s: float) -> list[Finding]:
 
 def _findings(database: Database, takeover_ms: float) -> Iterator[Finding]:
     yield Finding("version", f"PostgreSQL {database.settings['server_version'].split()[0]}", "fit", "")
-    usual, slow = _percentiles(database.round_trips_ms)
+    usual, slow = percentiles(database.round_trips_ms)
     yield judged(
         "round trip", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", usual,
         weak=ROUND_TRIP_WEAK_MS, unfit=math.inf,
@@ -91,12 +91,6 @@ def _findings(database: Database, takeover_ms: float) -> Iterator[Finding]:
     yield from _durability(database.settings)
     yield _vacuum(database.settings)
     yield from _replication(database)
-
-
-def _percentiles(times: Sequence[float]) -> tuple[float, float]:
-    """The median and the 99th percentile."""
-    ordered = sorted(times)
-    return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
 
 
 def _not_measured(database: Database) -> Finding:
@@ -117,7 +111,7 @@ def _not_measured(database: Database) -> Finding:
 
 
 def _commits(commits: Commits, takeover_ms: float) -> Iterator[Finding]:
-    usual, slow = _percentiles(commits.small_ms)
+    usual, slow = percentiles(commits.small_ms)
     yield judged(
         "commit", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
         weak=COMMIT_WEAK_MS, unfit=COMMIT_UNFIT * takeover_ms,

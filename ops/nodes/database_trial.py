@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Final
 
-from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.signals import not_ignored
+from quorate.ops.cli.exits import Failure, reported_as
+from quorate.ops.cli.signals import handled
 from quorate.ops.nodes.database_fitness import SETTINGS, Commits, Database, Receiver
 from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError, Record, Refused, finish
@@ -59,21 +59,19 @@ _YES: Final = b"t"
 
 def measure(url: str, takeover_s: float) -> Database:
     """Measures a database. Blocks for a few seconds. Raises Failure."""
-    try:
-        with closing(DatabaseConnection(url, max(_PATIENCE_S, takeover_s))) as connection:
-            [rights] = connection.run(_RIGHTS)
-            may_create, has_schema = (one == _YES for one in rights)
-            asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
-            [values] = connection.run(f"SELECT {asked}".encode())
-            publishes = is_published(connection)
-            return Database(
-                settings=dict(zip(SETTINGS, map(bytes.decode, values), strict=True)),
-                receivers=_receivers(connection), has_schema=has_schema,
-                round_trips_ms=_times(lambda: connection.run(b"SELECT 1"), _ROUND_TRIPS_S, _SMALL_MAX),
-                commits=_commits(connection) if may_create and not publishes else None, publishes=publishes,
-            )
-    except JournalError as error:
-        raise Failure(str(error)) from None
+    patience_s = max(_PATIENCE_S, takeover_s)
+    with reported_as(Failure, JournalError), closing(DatabaseConnection(url, patience_s)) as connection:
+        [rights] = connection.run(_RIGHTS)
+        may_create, has_schema = (one == _YES for one in rights)
+        asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
+        [values] = connection.run(f"SELECT {asked}".encode())
+        publishes = is_published(connection)
+        return Database(
+            settings=dict(zip(SETTINGS, map(bytes.decode, values), strict=True)),
+            receivers=_receivers(connection), has_schema=has_schema,
+            round_trips_ms=_times(lambda: connection.run(b"SELECT 1"), _ROUND_TRIPS_S, _SMALL_MAX),
+            commits=_commits(connection) if may_create and not publishes else None, publishes=publishes,
+        )
 
 
 def _receivers(connection: DatabaseConnection) -> list[Receiver] | None:
@@ -144,14 +142,7 @@ def _deferred_signals() -> Iterator[Sequence[int]]:
     """Collects INT, TERM and HUP, and raises KeyboardInterrupt only at the end, so that none of them
     interrupts the cleanup."""
     signals: list[int] = []
-    before = {
-        number: signal.signal(number, lambda received, _: signals.append(received))
-        for number in not_ignored({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
-    }
-    try:
+    with handled(lambda number, _: signals.append(number), signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         yield signals
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
     if signals:
         raise KeyboardInterrupt

@@ -8,7 +8,6 @@ from __future__ import annotations
 import shlex
 import shutil
 import signal
-import socket
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
@@ -26,6 +25,7 @@ from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, lea
 from quorate.ops.cli.logs import Level
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, received
+from quorate.ops.nodes.hosts import bind_error
 from quorate.ops.nodes.options import (
     DECLARED,
     GROUPS_DEFAULT,
@@ -75,7 +75,6 @@ class DevNode:
 
     @property
     def peer_port(self) -> int:
-        """The port for other nodes."""
         return self.client_port + PEER_PORTS
 
 
@@ -149,7 +148,6 @@ def layout(options: DevOptions, directory: Path) -> list[DevNode]:
 
 
 def command(node: DevNode, options: DevOptions) -> list[str]:
-    """The command that runs ``node``."""
     if node.joined:
         flags = _serve(node, options, **_NOT_INITIAL)
     else:
@@ -244,26 +242,15 @@ def check_ports(nodes: Sequence[DevNode], options: DevOptions) -> None:
             raise Failure(f"--grpc {options.grpc}: the cluster needs port {min(twice)} for itself", USAGE)
         wanted += [("grpc", port) for port in _ports_from(nodes, options.grpc)]
     for flag, port in wanted:
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind((HOST, port))
-            except OSError as error:
-                reason = one_line(error)
-                raise Failure(f"{HOST}:{port}: {reason}; choose another port with --{flag}") from None
+        if error := bind_error(HOST, port):
+            raise Failure(f"{HOST}:{port}: {one_line(error)}; choose another port with --{flag}")
 
 
 def with_dashboard(nodes: Sequence[DevNode], options: DevOptions) -> list[DevNode]:
     """The nodes, the first one with a dashboard if its port is free: the cluster does not need it."""
     first, *others = nodes
     port = options.port + DASHBOARD_PORT
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((HOST, port))
-        except OSError:
-            return [first, *others]
-    return [replace(first, dashboard=f"{HOST}:{port}"), *others]
+    return [first if bind_error(HOST, port) else replace(first, dashboard=f"{HOST}:{port}"), *others]
 
 
 async def serves(address: str, tls: Tls | None = None) -> bool:
@@ -278,13 +265,6 @@ async def serves(address: str, tls: Tls | None = None) -> bool:
             if not isinstance(leaf(error), QuorateError | OSError):
                 raise
     return False
-
-
-async def _until_served(address: str, tls: Tls | None) -> None:
-    while True:
-        if await serves(address, tls):
-            return
-        await trio.sleep(_PAUSE_S)
 
 
 def typed_program() -> str:
@@ -345,7 +325,8 @@ class Cluster:
         options = self._options
         addresses = [f"{HOST}:{node.client_port}" for node in self._nodes.values()]
         for address in addresses:
-            await _until_served(address, self._tls)
+            while not await serves(address, self._tls):  # noqa: ASYNC110 - the node is another process
+                await trio.sleep(_PAUSE_S)
         _say(f"ready: {self._url(*addresses)}")
         if options.etcd is not None:
             ports = _ports_from(self._nodes.values(), options.etcd)

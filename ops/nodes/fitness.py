@@ -12,6 +12,7 @@ import os
 import resource
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -129,7 +130,7 @@ def judge(host: Measurements, groups: int) -> list[Finding]:
 
 
 def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
-    yield _synced(sorted(host.syncs_ms))
+    yield _synced(host.syncs_ms)
     yield _kept(host.filesystem)
     wanted = (groups + 1) * LOG_BYTES
     yield judged(
@@ -178,10 +179,16 @@ def judged(check: str, found: str, value: float, *, weak: float, unfit: float, r
     return Finding(check, found, verdict, "" if verdict == "fit" else reason)
 
 
-def _synced(ordered: Sequence[float]) -> Finding:
-    if not ordered:
+def percentiles(times: Sequence[float]) -> tuple[float, float]:
+    """The median and the 99th percentile."""
+    ordered = sorted(times)
+    return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
+
+
+def _synced(times: Sequence[float]) -> Finding:
+    if not times:
         return Finding("disk sync", "not measured", "unfit", "the disk has no space left: free some")
-    usual, slow = ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
+    usual, slow = percentiles(times)
     return judged(
         "disk sync", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
         weak=SYNC_WEAK_MS, unfit=SYNC_UNFIT_MS,
@@ -294,12 +301,10 @@ def memory_limit() -> float:
 def _memory() -> float:
     """Bytes that this process could still get; infinite if unknown."""
     found = math.inf
-    try:
+    with suppress(OSError):  # A hardened service cannot see it.
         for line in Path("/proc/meminfo").read_text().splitlines():
             if line.startswith("MemAvailable:"):
                 found = int(line.split()[1]) << 10
-    except OSError:
-        pass  # A hardened service cannot see it.
     return min(found, memory_limit())
 
 

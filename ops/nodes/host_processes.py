@@ -13,8 +13,8 @@ import math
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable
-from contextlib import closing
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -29,7 +29,6 @@ from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Settings, listening, settings
 from quorate.ops.nodes.fitness import memory_limit, processors
-from quorate.ops.nodes.health_port import answering
 from quorate.ops.nodes.hosts import Address
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.options import CACHE_MIB_DEFAULT, Options
@@ -168,6 +167,35 @@ def _check(first: NodeConfig, count: int) -> None:
             is_same_host = address.host == following.host or address.is_wildcard or following.is_wildcard
             if is_same_host and following.port <= last:
                 raise Failure(f"{needs}, but --{other} has {following.port}: choose ports further apart")
+
+
+@asynccontextmanager
+async def answering(
+    address: tuple[str, int] | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]],
+    warnings: Callable[[], dict[str, str]] = dict,
+) -> AsyncIterator[None]:
+    """Serves ``--health`` during the block, in a process that runs no node itself. ``hosts``: the host's
+    names. ``problems`` returns the conditions by name, each with what is wrong, or an empty text.
+    ``warnings`` returns those that do not keep the host from serving. Raises Failure if it cannot listen."""
+    if address is None:
+        yield
+        return
+    from quorate.shards.frontends.monitoring.health import Check  # Without the port, none of this is loaded.
+    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+
+    def conditions() -> list[Check]:
+        found = [Check(name, problem) for name, problem in problems().items()]
+        return found + [Check(name, text, is_serving=True) for name, text in warnings().items() if text]
+
+    try:
+        listeners = await SYSTEM.listen(*address)
+    except OSError as error:
+        raise Failure(f"cannot listen at --health {address_text(address)}: {plain_reason(error)}") from error
+    port = HttpPort(None, host_names(*hosts, address[0]), only_health=True, conditions=conditions)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(port.run, listeners)
+        yield
+        nursery.cancel_scope.cancel()
 
 
 class Plan:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import Failure, UsageError
@@ -70,3 +71,14 @@ def host_of(given: str, *, wildcard: bool = False) -> str:
     if not all(map(_LABEL.fullmatch, labels)) or labels[-1].isdecimal():
         raise UsageError(f"--host {given!r}: expected a host name such as n1.example.com, or an IP address")
     return name
+
+
+def bind_error(host: str, port: int) -> OSError | None:
+    """Why a node could not listen at a port of an IP address; None if it could."""
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((host, port))
+        except OSError as error:
+            return error
+    return None

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from quorate.ops.cli.exits import Failure, UsageError, notice
+from quorate.ops.cli.exits import Failure, UsageError, notice, trying_to
 from quorate.ops.nodes.hosts import host_of
 from quorate.router.addresses import numeric_address
 from quorate.router.tls.pem import certificates_in
@@ -105,10 +105,8 @@ def revoke(directory: Path, name: str) -> int:
         builder = builder.add_revoked_certificate(one)
     made = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
     content = without_list(content, issuer) + made
-    try:
+    with trying_to(f"write to {directory}"):
         _create(ca_path, content, 0o644, force=True)
-    except OSError as error:
-        raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
     _write_certificates_only(directory, content)
     return len(numbers)
 
@@ -214,22 +212,18 @@ def _write(
     for path in (certificate_path, key_path):
         if path.exists() and not force:
             raise Failure(f"{path} exists already; --force replaces it, or choose another --dir")
-    try:
+    with trying_to(f"write to {directory}"):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         _create(key_path, encoded, 0o600, force=force)
         _create(certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, force=force)
-    except OSError as error:
-        raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
     return Issued(certificate_path, key_path, hosts, certificate.not_valid_after_utc)
 
 
 def _write_certificates_only(directory: Path, content: bytes) -> None:
     """Writes the certificates in the CA's file, which has this content, to a file of their own."""
     certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in certificates_in(content))
-    try:
+    with trying_to(f"write to {directory}"):
         _create(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)
-    except OSError as error:
-        raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
 
 
 def _create(path: Path, content: bytes, mode: int, *, force: bool) -> None:

@@ -1,25 +1,34 @@
-"""Runs the proxy, until it is told to stop and no program needs it any more."""
+"""Runs the proxy, until it is told to stop and no program needs it any more.
+
+Callers show a secret. One that has it acts with the proxy's certificate and token.
+"""
 
 from __future__ import annotations
 
 import gc
 import hmac
+import os
+import secrets
 import signal
 import socket
+import stat
 import sys
+import tempfile
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
+from pathlib import Path
 from typing import Final
 
 import anyio
 import trio
 
 from quorate.ops.cli.common import CommonOptions
-from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
+from quorate.router.links.dialing import plain_reason
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.dialect import API
@@ -32,10 +41,48 @@ from quorate.shards.logs import log
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 
 CONNECTIONS_MAX: Final = 2000
+VARIABLE: Final = "QUORATE_PROXY_SECRET"
+FILE_VARIABLE: Final = "QUORATE_PROXY_SECRET_FILE"
+CHARS_MAX: Final = 1024
 NO_SECRET: Final = Denial(
     Cause.TOKEN, "the proxy's secret is missing or wrong: send it as `authorization: Bearer SECRET`"
 )
 _PROGRAM: Final = Caller("")
+
+
+def find_secret(file: str | None) -> bytes:
+    """Reads ``file``, or else the variables. Creates a file that is missing. Raises Failure."""
+    if not file and os.environ.get(VARIABLE):
+        return _checked(os.environ[VARIABLE], f"${VARIABLE}")
+    file = file or os.environ.get(FILE_VARIABLE)
+    if not file:
+        raise UsageError(f"callers need a secret: set ${VARIABLE}, or let --secret-file FILE create one")
+    path = Path(file)
+    try:
+        if not path.exists():
+            _create(path)
+        if path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH) and path.is_file():
+            notice(f"other users have access to the secret: run `chmod 600 {file}`")
+        with path.open(encoding="latin-1") as opened:
+            return _checked(opened.read(2 * CHARS_MAX), file)
+    except OSError as error:
+        raise Failure(f"cannot use the secret file {file}: {plain_reason(error)}") from None
+
+
+def _create(path: Path) -> None:
+    """The file appears whole and private, since a program may be waiting for it."""
+    with tempfile.NamedTemporaryFile("wb", buffering=0, dir=path.parent) as draft:
+        draft.write(f"{secrets.token_urlsafe(32)}\n".encode())
+        os.fsync(draft.fileno())
+        with suppress(FileExistsError):  # Another proxy was faster.
+            os.link(draft.name, path)
+
+
+def _checked(text: str, source: str) -> bytes:
+    secret = text.strip()
+    if not (0 < len(secret) <= CHARS_MAX and secret.isascii() and secret.isprintable()):
+        raise UsageError(f"{source}: a secret is one line of 1 to {CHARS_MAX} ASCII characters")
+    return secret.encode()
 
 
 class _SecretGate(Gate):
@@ -54,11 +101,9 @@ class Proxy:
 
     def __init__(self, cluster: CommonOptions, secret: bytes) -> None:
         """Raises Failure for a wrong URL, certificate or token. Needs no node."""
-        try:
+        with reported_as(UsageError, ValueError):
             self._url: Final = parse_url(cluster.address)
             self._identity: Final = cluster.identity()
-        except ValueError as error:
-            raise UsageError(str(error)) from None
         self.gate: Final = _SecretGate(secret)
 
     def connect(

@@ -16,8 +16,7 @@ import quorate.testing
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure
 from quorate.ops.proxy.listening import listening
-from quorate.ops.proxy.running import Proxy
-from quorate.ops.proxy.secret import find_secret
+from quorate.ops.proxy.running import Proxy, find_secret
 from quorate.shards.frontends.gate.connection_limits import UNAUTHENTICATED_CALLS_MAX
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S

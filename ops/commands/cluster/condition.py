@@ -252,7 +252,6 @@ def _short(name: str) -> str:
 
 
 def slow_line(row: Row) -> str:
-    """A slow call, in a line."""
     calls = f" ({row['calls']} calls)" if row["calls"] > 1 else ""
     return (
         f"{_clock(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, mostly in "

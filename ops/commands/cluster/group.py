@@ -12,10 +12,7 @@ from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageEr
 from quorate.ops.cli.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.commands.cluster.changes import (
-    UNFINISHED_MOVES,
-    run_change,
-)
+from quorate.ops.commands.cluster.changes import UNFINISHED_MOVES, run_change
 from quorate.ops.commands.cluster.slot import node_name, replicas_of
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client

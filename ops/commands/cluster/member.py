@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import shlex
-import socket
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -20,7 +19,7 @@ from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
 from quorate.ops.commands.cluster.columns import PROCESSES, process_rows
-from quorate.ops.nodes.hosts import Address, host_of
+from quorate.ops.nodes.hosts import Address, bind_error, host_of
 from quorate.ops.nodes.options import check_node_name
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
@@ -127,15 +126,8 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
 def _is_free(address: Address) -> bool:
     """Whether a node could listen there, as far as this host can tell."""
     number = IPv4Address("127.0.0.1") if address.host == "localhost" else numeric_address(address.host)
-    if number is None:
-        return True
-    with socket.socket(socket.AF_INET if number.version == 4 else socket.AF_INET6) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((str(number), address.port))
-        except OSError as error:
-            return error.errno != errno.EADDRINUSE  # Otherwise it is the address of another host.
-    return True
+    error = None if number is None else bind_error(str(number), address.port)
+    return error is None or error.errno != errno.EADDRINUSE  # Other errors: the address is another host's.
 
 
 def _certificate(own: Tls, name: str, host: str) -> list[str]:

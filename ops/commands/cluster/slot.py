@@ -11,9 +11,7 @@ from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Column, Row, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import parse_key
-from quorate.ops.commands.cluster.changes import (
-    run_change,
-)
+from quorate.ops.commands.cluster.changes import run_change
 from quorate.primitives.wire.codec import Key, encode_key
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.shardmap import ShardMap
@@ -43,7 +41,10 @@ async def map_(*, ranges: Flag = False, common: CommonOptions = DEFAULTS) -> int
     if ranges:
         write_rows(common.write, _RANGES, _runs(shard_map))
     else:
-        groups = [group_row(shard_map, group) for group in sorted(shard_map.groups)]
+        groups = [
+            {"group": group, "slots": len(shard_map.slots_of(group)), **_nodes_of(shard_map, group)}
+            for group in sorted(shard_map.groups)
+        ]
         write_rows(common.write, _GROUPS, groups)
     return DONE
 
@@ -71,7 +72,7 @@ async def locate(
         info: PrimitiveDescription | None = await client.admin("primitive-info", name)
         shard_map = await client.shard_map()
         if info is None:
-            places = [place_of_name(shard_map, client.namespace, name)]
+            places = [_place(shard_map, slot_of_name(shard_map.salt, client.namespace, name), None)]
         else:
             places = places_of(shard_map, info, wanted)
     write_rows(common.write, _PLACES, places)
@@ -97,14 +98,9 @@ async def move(
     return await run_change(common, "slot-move", [group, *bounds], background=background)
 
 
-def group_row(shard_map: ShardMap, group: GroupId) -> Row:
-    """A row of ``slot map``, from the shard map."""
-    return {
-        "group": group,
-        "slots": len(shard_map.slots_of(group)),
-        "leader": node_name(shard_map, shard_map.leaders.get(group)),
-        "replicas": replicas_of(shard_map, group),
-    }
+def _nodes_of(shard_map: ShardMap, group: GroupId) -> Row:
+    leader = node_name(shard_map, shard_map.leaders.get(group))
+    return {"leader": leader, "replicas": replicas_of(shard_map, group)}
 
 
 def _runs(shard_map: ShardMap) -> list[Row]:
@@ -133,16 +129,7 @@ def replicas_of(shard_map: ShardMap, group: int) -> list[str | None]:
 
 def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
     group = shard_map.group(slot)
-    return {
-        "partition": partition, "slot": slot, "group": group,
-        "leader": node_name(shard_map, shard_map.leaders.get(group)),
-        "replicas": replicas_of(shard_map, group),
-    }
-
-
-def place_of_name(shard_map: ShardMap, namespace: str, name: str) -> Row:
-    """The place of a name's catalog row, whether the name exists or not."""
-    return _place(shard_map, slot_of_name(shard_map.salt, namespace, name), None)
+    return {"partition": partition, "slot": slot, "group": group, **_nodes_of(shard_map, group)}
 
 
 def places_of(shard_map: ShardMap, info: PrimitiveDescription, key: Key | None = None) -> list[Row]:

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from quorate.ops.backups.archive import BackupDamaged
-from quorate.ops.cli.arguments import Destination, Directory, Positive, Target
+from quorate.ops.cli.arguments import Destination, Directory, FormatOption, Positive, Target
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, waiting
-from quorate.ops.cli.exits import Failure, UsageError, notice
-from quorate.ops.cli.output import Answer, Format, Row, write_result
-from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
+from quorate.ops.cli.output import Answer, Row, write_result
+from quorate.ops.cli.program import App
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.columns import moment
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from quorate.ops.backups.restoring import Summary
 
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
-
-Written = Annotated[Format, Parameter(name=["--write", "-w"])]
 
 
 def _sized(size: int) -> str:
@@ -75,7 +73,7 @@ async def save(
 
 
 @app.command
-async def verify(source: Target, /, *, write: Written = "table") -> int:
+async def verify(source: Target, /, *, write: FormatOption = "table") -> int:
     """Check a backup completely, and print what is in it.
 
     Exit code 1: it is damaged, cut off, or no backup.
@@ -88,10 +86,8 @@ async def verify(source: Target, /, *, write: Written = "table") -> int:
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import verify as verify_backup
 
-    try:
+    with reported_as(Failure, BackupDamaged):
         found = await trio.to_thread.run_sync(lambda: verify_backup(newest(source)), abandon_on_cancel=True)
-    except BackupDamaged as error:
-        raise Failure(str(error)) from None
     return await write_result(write, Answer(_described(found), _line(found)))
 
 

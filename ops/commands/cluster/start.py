@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Flag
-from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.exits import Failure, UsageError, reported_as
 from quorate.ops.nodes.config import etcd_settings, with_environment
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.dev import NODES_MAX, DevOptions, run
@@ -47,7 +47,7 @@ async def dev(*, options: DevOptions) -> int:
     It prints a line for each node, "ready: quorate://…" when the cluster serves clients, and a first command
     to try. A node that dies is started again after two seconds.
     """
-    try:
+    with reported_as(UsageError, Failure):
         up_to(NODES_MAX)(options.nodes, "nodes")
         up_to(GROUPS_MAX)(options.groups, "groups")
         if options.replicas is not None and not 1 <= options.replicas <= options.nodes:
@@ -56,7 +56,5 @@ async def dev(*, options: DevOptions) -> int:
                 "the number of nodes"
             )
         etcd_settings(options.shared())
-    except Failure as error:
-        raise UsageError(str(error)) from None
     logs.configure(options.log_level)
     return await run(options)

@@ -194,7 +194,6 @@ def compare(hashes: Sequence[Hash]) -> list[Row]:
 
 
 def check_equal(compared: Sequence[Row]) -> None:
-    """Raises Failure if replicas differ."""
     differing = [str(row["group"]) for row in compared if not row["equal"]]
     if differing:
         raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)

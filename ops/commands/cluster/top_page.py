@@ -55,7 +55,6 @@ _DISPENSABLE: Final = (
 
 
 def heading(shown: Page) -> str:
-    """The page's first line."""
     nodes, groups = shown["nodes"], shown["groups"]
     up = sum(node["up"] for node in nodes)
     led = sum(group["leader"] is not None for group in groups)

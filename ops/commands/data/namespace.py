@@ -9,7 +9,17 @@ import trio
 from quorate.ops.cli.arguments import Flag, NamespaceName
 from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, CommonOptions, following, reading
 from quorate.ops.cli.confirming import can_ask, confirm
-from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure, UsageError, explain, notice
+from quorate.ops.cli.exits import (
+    DONE,
+    NOT_FOUND,
+    UNAVAILABLE,
+    UNKNOWN,
+    Failure,
+    UsageError,
+    explain,
+    notice,
+    reported_as,
+)
 from quorate.ops.cli.output import Answer, Column, first, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.progress import Progress
@@ -83,10 +93,8 @@ def _chosen(namespace: str | None, default: bool) -> str:
         return ""
     if not namespace:
         raise UsageError("name a namespace; for the default one, which has no name, write --default")
-    try:
+    with reported_as(UsageError, TypeError, ValueError, QuorateError):
         return check_namespace(namespace)
-    except (TypeError, ValueError, QuorateError) as error:
-        raise UsageError(str(error)) from None
 
 
 def _primitives(count: int) -> str:

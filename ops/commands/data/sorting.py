@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from dataclasses import replace
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix
-from quorate.ops.cli.exits import NOT_FOUND, UsageError
-from quorate.ops.cli.output import Answer, Row, Rows
+from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
+from quorate.ops.cli.output import Answer, Row, Rows, answer_with
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.handles.ranges import Page
@@ -38,8 +37,7 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
         handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
         prefix: Prefix | None = None,
     ) -> Answer:
-        found = await handle.count(start, end, prefix=prefix)
-        return Answer({"name": handle.name, "count": found}, str(found))
+        return answer_with(name=handle.name, count=await handle.count(start, end, prefix=prefix))
 
     async def remove_range(
         handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
@@ -47,8 +45,7 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
     ) -> Answer:
         check_removal(start, end, prefix)
         removed = await handle.remove_range(start, end, prefix=prefix)
-        shown = Answer({"name": handle.name, "removed": removed}, str(removed))
-        return shown if removed else replace(shown, code=NOT_FOUND)
+        return Answer({"name": handle.name, "removed": removed}, str(removed), DONE if removed else NOT_FOUND)
 
     async def pop_first(handle: Any) -> Answer | None:
         return popped(await handle.pop_first())

@@ -5,7 +5,7 @@
     @commands.change
     async def add(counter: Counter, number: Whole = 1, /) -> Answer:
         \"\"\"Add a number to a counter, and print the sum.\"\"\"
-        return shown(counter, await counter.add(number))
+        return answer_with(name=counter.name, value=await counter.add(number))
 
 This declares ``quorate counter add NAME [NUMBER]`` with the options that all commands have. The command
 checks its name, keys and values, connects, opens the handle, calls the function within the timeout, and
@@ -40,7 +40,7 @@ from typing import (
 from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, Revision, ValueKind
 from quorate.ops.cli.common import NAMING, CommonOptions, Naming, changing, following, reading, waiting
 from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
-from quorate.ops.cli.output import Answer, Format, Result, tell_position, write_one, write_result
+from quorate.ops.cli.output import Answer, Format, Result, answer_with, tell_position, write_one, write_result
 from quorate.ops.cli.program import App, Lazily, Parameter
 from quorate.ops.cli.sources import is_input
 from quorate.ops.cli.values import READ_LEVELS, parse_element, parse_key, parse_value, to_json
@@ -401,8 +401,7 @@ def declare_size(commands: Commands[Any], things: str) -> None:
     """Adds the command ``size`` to a type that holds many ``things``, such as "entries"."""
 
     async def size(handle: Any) -> Answer:
-        count = await handle.size()
-        return Answer({"name": handle.name, "size": count}, str(count))
+        return answer_with(name=handle.name, size=await handle.size())
 
     size.__doc__ = f"Print the number of {things}."
     commands.query(size)

@@ -9,7 +9,7 @@ import trio
 
 from quorate.ops.cli.arguments import Directory
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
-from quorate.ops.cli.exits import DONE, Failure, notice
+from quorate.ops.cli.exits import DONE, Failure, notice, reported_as, trying_to
 from quorate.ops.cli.output import Answer, write_line, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.survey import Survey
@@ -79,14 +79,10 @@ def recover(directory: Directory, /) -> int:
     from quorate.shards.storage.store.directory import DirectoryRefused, is_cache, node_of
 
     text, token = new_token(USER, "made by `quorate access recover`")
-    try:
+    with trying_to(f"write to {directory}"), reported_as(Failure, DirectoryRefused):
         if not is_cache(directory):
             node_of(directory)
         leave_token(directory, token)
-    except DirectoryRefused as error:
-        raise Failure(str(error)) from None
-    except OSError as error:
-        raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
     if not is_taken(directory):
         notice("the token works once this node runs, is no standby, and its cluster has a leader")
     write_line(text)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
-from quorate.ops.cli.arguments import GLOBAL, Flag, Whole
+from quorate.ops.cli.arguments import Flag, GlobalFormat, Whole
 from quorate.ops.cli.exits import DONE, UsageError
 from quorate.ops.cli.output import Format, write_record
 from quorate.ops.cli.program import App, Parameter
@@ -20,13 +20,13 @@ DIRECTORY: Final = Path("certs")
 CA_DAYS: Final = 3650
 DAYS: Final = 1825
 _DAYS_MAX: Final = 36_500
-Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 Folder = Annotated[Path, Parameter(name="--dir", metavar="DIR")]
 
 
 @app.command
 def ca(
-    *, directory: Folder = DIRECTORY, days: Whole = CA_DAYS, force: Flag = False, write: Written = "table"
+    *, directory: Folder = DIRECTORY, days: Whole = CA_DAYS, force: Flag = False,
+    write: GlobalFormat = "table",
 ) -> int:
     """Create a CA, which signs the certificates of nodes and clients.
 
@@ -52,7 +52,7 @@ def ca(
 @app.command
 def node(
     name: str, /, *, host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
-    directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False, write: Written = "table",
+    directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False, write: GlobalFormat = "table",
 ) -> int:
     """Create the certificate and the key of a node.
 
@@ -80,7 +80,7 @@ def node(
 @app.command
 def client(
     name: str, /, *, directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False,
-    write: Written = "table",
+    write: GlobalFormat = "table",
 ) -> int:
     """Create the certificate and the key of a client. Nodes refuse it at their peer port.
 
@@ -103,7 +103,7 @@ def client(
 
 
 @app.command
-def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: Written = "table") -> int:
+def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat = "table") -> int:
     """Revoke the certificate of a node or a client, which was lost or stolen.
 
     This adds it to a list in ca.crt. Copy that file to all nodes: within two seconds they refuse the

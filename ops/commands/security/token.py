@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import Seconds, TokenId, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
-from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if
+from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if, trying_to
 from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.commands.security.user import withdraw
@@ -71,7 +71,7 @@ async def create(
             await administer(client, "token-add", *token, *ends)
     except BaseException:
         if file is not None:
-            _remove(file)
+            file.unlink(missing_ok=True)  # noqa: ASYNC240
         raise
     record = {"id": token.id, "user": user}
     if file is None:
@@ -80,15 +80,9 @@ async def create(
 
 
 def _write(file: Path, token: str) -> None:
-    try:
-        with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as new:
-            new.write(f"{token}\n")
-    except OSError as error:
-        raise Failure(f"cannot create {file}: {(error.strerror or str(error)).lower()}") from None
-
-
-def _remove(file: Path) -> None:
-    file.unlink(missing_ok=True)
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    with trying_to(f"create {file}"), open(os.open(file, flags, 0o600), "w", encoding="utf-8") as new:
+        new.write(f"{token}\n")
 
 
 @app.command

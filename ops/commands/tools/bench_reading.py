@@ -25,7 +25,7 @@ from quorate.bench.load.runs.merging import BASE, merge
 from quorate.bench.load.runs.results import Run, Shape, read
 from quorate.bench.load.runs.shapes import describe_loads
 from quorate.bench.load.runs.summary import format_figure, show_here
-from quorate.ops.cli.arguments import GLOBAL, Flag, read_by
+from quorate.ops.cli.arguments import Flag, GlobalFormat, OutputFile, read_by
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import (
     Column,
@@ -61,13 +61,11 @@ def _percent(part: float) -> str:
 
 
 Percentage = Annotated[float, read_by(_part, "N%"), Parameter(show_default=_percent)]
-Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
-Output = Annotated[Path | None, Parameter(name=["--output", "-o"])]
 
 
 def compare(
     old: Path, new: Path | None = None, /, *, threshold: Percentage = THRESHOLD, base: str | None = None,
-    changed: Flag = False, write: Written = "table",
+    changed: Flag = False, write: GlobalFormat = "table",
 ) -> int:
     """Compare two runs, or the systems of one run.
 
@@ -101,7 +99,7 @@ def compare(
     return _judged(found, loads, base)
 
 
-def report(*runs: Path, output: Output = None, base: str | None = None) -> int:
+def report(*runs: Path, output: OutputFile = None, base: str | None = None) -> int:
     """Show runs as tables, or as an HTML page with plots.
 
     Parameters

@@ -5,13 +5,12 @@ from __future__ import annotations
 import shlex
 import signal
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import UTC, datetime
 from importlib.util import find_spec
 from pathlib import Path
-from types import FrameType
 from typing import Annotated, Any, Final
 
 from quorate.bench.load.runs.machine import describe
@@ -22,12 +21,12 @@ from quorate.bench.load.runs.results import Failed, MachineInfo, Measurement, Ru
 from quorate.bench.load.runs.runner import Runner, info
 from quorate.bench.load.runs.subjects import Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
-from quorate.ops.cli.arguments import Counts, Directory, Positive, Rate, Seconds, Words
-from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one_line
+from quorate.ops.cli.arguments import Counts, Directory, OutputFile, Positive, Rate, Seconds, Words
+from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one_line, reported_as
 from quorate.ops.cli.output import check_writable
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
-from quorate.ops.cli.signals import not_ignored
+from quorate.ops.cli.signals import handled
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 
@@ -46,14 +45,13 @@ def _by_commas(words: Any) -> str:
 
 Workloads = Annotated[Words, Parameter(show_default=_by_commas)]
 Groups = Annotated[Counts, Parameter(show_default=_by_commas)]
-Output = Annotated[Path | None, Parameter(name=["--output", "-o"])]
 
 
 def run(
     *, subjects: Words | None = None, workloads: Workloads = ("write", "read"), callers: Counts | None = None,
     clients: Counts | None = None, rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0,
     repeats: Positive = 1, groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000,
-    nodes: Positive = 3, tls: bool = False, data: Directory | None = None, output: Output = None,
+    nodes: Positive = 3, tls: bool = False, data: Directory | None = None, output: OutputFile = None,
 ) -> int:
     """Measure systems one after the other, and save the results.
 
@@ -110,13 +108,11 @@ def run(
     )
     _check_names("workload", workloads, WORKLOADS)
     _check_names("subject", subjects or (), SUBJECTS)
-    try:
+    with reported_as(UsageError, ValueError):
         wanted = shapes(
             workloads, callers=callers, groups=groups, value_bytes=value_bytes, rate=rate, nodes=nodes,
             keys=keys, clients=clients,
         )
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     asked = _spreading(_asked(subjects or USUAL, tls=tls), wanted, are_named=subjects is not None)
     began = datetime.now(UTC)
     path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
@@ -203,13 +199,10 @@ def _command(**options: Any) -> str:
     words = ["quorate", "bench", "run"]
     for name, value in options.items():
         if value is not None:
-            texts = [f"{one:.15g}" if isinstance(one, float) else f"{one}" for one in _several(value)]
+            values = value if isinstance(value, list | tuple) else [value]
+            texts = [f"{one:.15g}" if isinstance(one, float) else f"{one}" for one in values]
             words += [f"--{name.replace('_', '-')}", ",".join(texts)]
     return shlex.join(words)
-
-
-def _several(value: Any) -> Sequence[Any]:
-    return value if isinstance(value, list | tuple) else [value]
 
 
 def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Plan) -> Plan:
@@ -259,7 +252,6 @@ class _Shown:
         self._progress.doing(self._text)
 
     def ended(self, result: Measurement | Failed) -> None:
-        """A measurement has ended or failed."""
         if isinstance(result, Failed):
             where = f"{result.subject}, {result.shape.workload}, {result.shape.callers} callers"
             if result.shape.clients > 1:
@@ -268,23 +260,12 @@ class _Shown:
         self._progress.advance(self._text)
 
 
-@contextmanager
-def _ending() -> Iterator[None]:
+def _ending() -> AbstractContextManager[None]:
     """Turns TERM and HUP into KeyboardInterrupt, so that the running cluster is stopped."""
-
-    def end(number: int, frame: FrameType | None) -> None:
-        raise KeyboardInterrupt
-
-    before = {number: signal.signal(number, end) for number in not_ignored({signal.SIGTERM, signal.SIGHUP})}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    return handled(signal.default_int_handler, signal.SIGTERM, signal.SIGHUP)
 
 
 def _show(known: Run) -> None:
-    """Prints the results."""
     if known.measurements:
         from quorate.bench.load.runs.summary import show_here  # needs the package for histograms
 

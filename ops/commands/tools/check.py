@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic
-from typing import Annotated, Final
+from typing import Final
 
 from quorate.bench.verify.checker.check import MEMORY_MB, SECONDS, VALID, Judgement, Verdict, check
 from quorate.bench.verify.checker.page import page
 from quorate.bench.verify.checker.record import History, HistoryFormatError, parse
-from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
+from quorate.ops.cli.arguments import GlobalFormat, Positive, Seconds
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, notice, one_line
 from quorate.ops.cli.output import Format, Row, check_writable, write_answer, write_line, write_rows
-from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.program import App
 from quorate.ops.cli.tables import printable
 
 app: Final = App("check", help="Check a host, a stopped node's data, or a recorded history.")
@@ -32,8 +32,7 @@ _COLUMNS: Final = ("check", "object", "outcome", "calls", "seconds")
 @app.command
 def history(
     file: Path, /, *, html: Path | None = None, seconds: Seconds = SECONDS,
-    memory_mb: Positive = int(MEMORY_MB),
-    write: Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)] = "table",
+    memory_mb: Positive = int(MEMORY_MB), write: GlobalFormat = "table",
 ) -> int:
     """Check whether a correct cluster could have given the answers in a recorded history.
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
-from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, one_line
+from quorate.ops.cli.arguments import GlobalFormat, Positive, Seconds
+from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, one_line, reported_as
 from quorate.ops.cli.output import Column, Format, write_answer, write_line, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
@@ -18,7 +18,6 @@ from quorate.ops.nodes.database import DatabaseUrl, check_url
 from quorate.ops.nodes.fitness import Finding, judge, measure
 from quorate.ops.nodes.options import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
 
-Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]
 _FINDINGS: Final = ("check", "found", "verdict", "reason")
 _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
@@ -26,7 +25,7 @@ _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 
 def perf(
     directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *, groups: Positive | None = None,
-    database: DatabaseUrl | None = None, takeover: Seconds | None = None, write: Written = "table",
+    database: DatabaseUrl | None = None, takeover: Seconds | None = None, write: GlobalFormat = "table",
 ) -> int:
     """Check whether this host is fit for a node, or a database for a cluster.
 
@@ -73,10 +72,8 @@ def _of_host(directory: Path, groups: int) -> Sequence[Finding]:
 
 
 def _of_database(url: str, takeover_s: float) -> Sequence[Finding]:
-    try:
+    with reported_as(UsageError, Failure):
         check_url(url)
-    except Failure as error:
-        raise UsageError(str(error)) from None
     from quorate.ops.nodes import database_trial  # loads the driver
 
     return database_fitness.judge(database_trial.measure(url, takeover_s), takeover_s)
@@ -93,7 +90,7 @@ def _report(findings: Sequence[Finding], unfit: str, write: Format) -> int:
     return DONE
 
 
-def data(directory: DataDirectory, /, *, write: Written = "table") -> int:
+def data(directory: DataDirectory, /, *, write: GlobalFormat = "table") -> int:
     """Read all data of a stopped node, and verify its checksums. This changes nothing.
 
     Exit code 0: the data is sound. 1: it is damaged, or cannot be read.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
 from typing import Final
 
 import trio
@@ -148,7 +149,7 @@ async def _names(offered: Offer, prefix: str) -> list[str]:
         tls_ca=given("tls_ca"), tls_cert=given("tls_cert"), tls_key=given("tls_key"),
     )
     found: list[str] = []
-    try:
+    with suppress(QuorateError, Failure, OSError, ValueError, ExceptionGroup):
         if offered.names_of == "context":
             return [one.name for one in read_contexts().named.values()]
         with trio.move_on_after(parse_seconds(os.environ.get(LIMIT) or _LIMIT_DEFAULT)):
@@ -158,6 +159,4 @@ async def _names(offered: Offer, prefix: str) -> list[str]:
                     found.append(name)
                     if len(found) == _NAMES_MAX:
                         break
-    except (QuorateError, Failure, OSError, ValueError, ExceptionGroup):
-        return found
     return found

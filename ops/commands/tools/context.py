@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
-from quorate.ops.cli.arguments import GLOBAL, ContextName, Flag
+from quorate.ops.cli.arguments import ContextName, Flag, GlobalFormat
 from quorate.ops.cli.contexts import (
     VARIABLE,
     Context,
@@ -15,15 +15,14 @@ from quorate.ops.cli.contexts import (
     contexts_file,
     read_contexts,
 )
-from quorate.ops.cli.exits import DONE, Failure, UsageError, notice
-from quorate.ops.cli.output import Format, write_rows
-from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.exits import DONE, Failure, UsageError, notice, reported_as
+from quorate.ops.cli.output import write_rows
+from quorate.ops.cli.program import App
 from quorate.router.addresses import VARIABLE as URL_VARIABLE
 from quorate.router.addresses import parse_url
 
 app: Final = App("context", help="Names for clusters: add, list, use, remove.")
 
-Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 _COLUMNS: Final = ("name", "current", "url")
 
 
@@ -52,10 +51,8 @@ def add(
         Replace a context of this name.
     """
     check_context_name(name)
-    try:
+    with reported_as(UsageError, ValueError):
         parse_url(url)
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     given = (tls_ca, tls_cert, tls_key, token_file)
     files = [None if file is None else str(file.expanduser().absolute()) for file in given]
     with changing_contexts() as contexts:
@@ -71,7 +68,7 @@ def add(
 
 
 @app.command
-def ls(*, write: Written = "table") -> int:
+def ls(*, write: GlobalFormat = "table") -> int:
     """List the contexts. The current one is used unless an option or a variable names a cluster.
 
     Parameters

@@ -68,8 +68,7 @@ def proxy(
 
     from quorate.ops.cli.common import CommonOptions
     from quorate.ops.proxy.listening import listening
-    from quorate.ops.proxy.running import Proxy, run
-    from quorate.ops.proxy.secret import find_secret
+    from quorate.ops.proxy.running import Proxy, find_secret, run
 
     cluster = CommonOptions(
         url=url, context=context, tls_ca=tls_ca, tls_cert=tls_cert, tls_key=tls_key, token_file=token_file

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
@@ -18,10 +19,9 @@ from quorate.bench.verify.world.seedfile import SeedFile, SeedFileError, decode
 from quorate.bench.verify.world.setting import POSTGRES, Setting, repeat_command, tolerated
 from quorate.bench.verify.world.shrinking import shrink
 from quorate.ops.cli.app import product_version
-from quorate.ops.cli.arguments import Flag, Numbers, Positive, read_by
-from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, Failure, UsageError
+from quorate.ops.cli.arguments import Flag, FormatOption, Numbers, Positive, read_by
+from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, Failure, UsageError, reported_as
 from quorate.ops.cli.output import Format, Row, Rows, write_result
-from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.values import parse_whole
 from quorate.shards.replica.system.orderings import RAFT
@@ -59,7 +59,6 @@ def _range(text: str) -> range:
 Count = Annotated[int, read_by(_count, "N")]
 Names = Annotated[tuple[str, ...], read_by(_names, "NAME,…")]
 Seeds = Annotated[range, read_by(_range, "COUNT|FIRST-LAST")]
-Written = Annotated[Format, Parameter(name=["--write", "-w"])]
 
 
 def simulate(
@@ -70,7 +69,7 @@ def simulate(
     workloads: Names | None = None, faults: Names | None = None, fault_ms: Count | None = None,
     heal_ms: Positive | None = None, sessions_ms: Numbers | None = None, jobs: Positive = 1,
     twice: Flag = False, verbose: Flag = False, record: Path | None = None, history: Path | None = None,
-    shrink: Flag = False, write: Written | None = None,
+    shrink: Flag = False, write: FormatOption | None = None,
 ) -> int:
     """Run whole clusters in one process, with simulated clocks, networks, disks and faults.
 
@@ -164,10 +163,8 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
     if "workloads" in given:
         drawn = replace(drawn, faults=tolerated(drawn.faults, given["workloads"]))
     setting = replace(drawn, **given)
-    try:
+    with reported_as(UsageError, ValueError):
         setting.check()
-    except ValueError as error:
-        raise UsageError(str(error)) from None
     return setting
 
 
@@ -180,7 +177,7 @@ def _one(
 ) -> int:
     lines: list[str] = []
     outcome = play(
-        file.number, file.setting, plan=file.plan, twice=twice, echo=_echo(verbose), history=lines
+        file.number, file.setting, plan=file.plan, twice=twice, echo=partial(_echo, verbose), history=lines
     )
     _tell(outcome)
     sys.stdout.write(f"{outcome.violation}\n" if outcome.violation else "")
@@ -202,24 +199,17 @@ def _one(
     raise Failure(f"seed {file.number} failed: {_first_line(outcome)}; repeat it with: {again}")
 
 
-def _echo(verbose: bool) -> Callable[[str], None]:
-    def echo(line: str) -> None:
-        if verbose or not _FRAME.search(line):
-            sys.stdout.write(f"{line}\n")
-
-    return echo
+def _echo(verbose: bool, line: str) -> None:
+    if verbose or not _FRAME.search(line):
+        sys.stdout.write(f"{line}\n")
 
 
 def _tell(outcome: Outcome) -> None:
+    judged = ", ".join(f"{count} {verdict}" for verdict, count in sorted(outcome.judged.items()))
     sys.stdout.write(
-        f"seed {outcome.number}: {outcome.calls.total()} calls, {outcome.steps} steps,"
-        f" {len(outcome.plan)} faults, {_judged(outcome)}, trace {outcome.digest}\n"
+        f"seed {outcome.number}: {outcome.calls.total()} calls, {outcome.steps} steps, {len(outcome.plan)}"
+        f" faults, parts of the history: {judged or 'none judged'}, trace {outcome.digest}\n"
     )
-
-
-def _judged(outcome: Outcome) -> str:
-    parts = [f"{count} {verdict}" for verdict, count in sorted(outcome.judged.items())]
-    return f"parts of the history: {', '.join(parts) or 'none judged'}"
 
 
 def _first_line(outcome: Outcome) -> str:
@@ -279,11 +269,11 @@ def _write(path: Path, text: str) -> None:
 
 
 def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Format) -> int:
-    totals = Totals()
+    totals, setting_of = Totals(), partial(_setting, given=given)  # A lambda could not be sent to the jobs.
     code = DONE
     with Progress("seeds", len(seeds)) as progress:
         try:
-            with closing(play_many(seeds, _Settings(given), jobs=jobs, twice=twice)) as outcomes:
+            with closing(play_many(seeds, setting_of, jobs=jobs, twice=twice)) as outcomes:
                 for outcome in outcomes:
                     totals.add(outcome)
                     if outcome.violation is not None:
@@ -300,16 +290,6 @@ def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Fo
     # Trio starts only now: the simulated clients would take it for their event loop.
     rows = Rows(("what", "name", "count"), list(totals.rows(seconds)), code)
     return trio.run(write_result, write, rows)
-
-
-class _Settings:
-    """Makes the setting of each seed. A class, so that it can be sent to other processes."""
-
-    def __init__(self, given: dict[str, Any]) -> None:
-        self._given = given
-
-    def __call__(self, number: int) -> Setting:
-        return _setting(number, self._given)
 
 
 def _failure(outcome: Outcome) -> str:
@@ -332,7 +312,6 @@ class Totals:
         }
 
     def add(self, outcome: Outcome) -> None:
-        """Adds the outcome of a seed."""
         self.seeds += 1
         self.failures += outcome.violation is not None
         self._sums["calls"] += outcome.calls.total()
@@ -345,7 +324,6 @@ class Totals:
         self._named["journal"] += outcome.events
 
     def rows(self, seconds: float) -> Iterator[Row]:
-        """The rows of the summary."""
         sums = {
             "seeds": self.seeds, "failures": self.failures, **self._sums, "seconds": round(seconds, 1),
             "seeds an hour": round(self.seeds * 3600 / seconds),

@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import trio
 
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, within_limit
-from quorate.ops.cli.exits import DONE, Failure
+from quorate.ops.cli.exits import DONE, trying_to
 from quorate.ops.cli.output import write_answer
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.cluster.survey import status_of
@@ -61,10 +61,8 @@ async def support_bundle(
             for node in nodes:
                 nursery.start_soon(_ask, node, common, contents, problems)
     contents["problems.json"] = _json(problems)
-    try:
+    with trying_to(f"write {target}"):
         _write(target, contents)
-    except OSError as error:
-        raise Failure(f"cannot write {target}: {(error.strerror or str(error)).lower()}") from None
     answer = {"file": str(target), "nodes": len(nodes) - len(problems), "missing": sorted(problems)}
     write_answer(common.write, answer, str(target))
     return DONE

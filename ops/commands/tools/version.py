@@ -5,20 +5,18 @@ from __future__ import annotations
 import platform
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Final
 
-from quorate.ops.cli.arguments import GLOBAL
-from quorate.ops.cli.output import Format, write_record
-from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.arguments import GlobalFormat
+from quorate.ops.cli.output import write_record
 from quorate.primitives.wire import codec
 from quorate.shards.runtime.process.interpreter import optimization
 
-Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
 """Packages whose behaviour changes Quorate's."""
 
 
-def show_version(*, write: Written = "table") -> None:
+def show_version(*, write: GlobalFormat = "table") -> None:
     """Print the installed version, whether its core is compiled, and what it runs on.
 
     `python_build` is `not optimized` for a Python that was built without `--enable-optimizations`. Nodes and

@@ -21,7 +21,7 @@ from typing import Final
 from quorate.ops.cli.arguments import CommandLine, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.exits import CONDITION, Failure, one_line
-from quorate.ops.cli.output import Answer
+from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
@@ -84,7 +84,7 @@ async def wait(barrier: Barrier) -> Answer:
         number = await barrier.wait()
     except BrokenBarrier as broken:
         raise Failure(one_line(broken), CONDITION) from None
-    return Answer({"name": barrier.name, "number": number}, str(number))
+    return answer_with(name=barrier.name, number=number)
 
 
 @commands.query

@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.ops.cli.arguments import Whole
-from quorate.ops.cli.output import Answer
+from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.commands.data.typed import Commands
 from quorate.primitives.types.counter.handle import Counter
 
@@ -29,7 +29,7 @@ app: Final = commands.app
 @commands.query
 async def get(counter: Counter) -> Answer:
     """Print a counter; one that does not exist is 0."""
-    return _shown(counter, await counter.get())
+    return answer_with(name=counter.name, value=await counter.get())
 
 
 @commands.change
@@ -41,7 +41,7 @@ async def add(counter: Counter, number: Whole = 1, /) -> Answer:
     number
         The number to add, 1 by default; it may be negative.
     """
-    return _shown(counter, await counter.add(number))
+    return answer_with(name=counter.name, value=await counter.add(number))
 
 
 @commands.change
@@ -54,8 +54,4 @@ async def set_(counter: Counter, number: Whole, /) -> Answer:
         The new number.
     """
     await counter.set(number)
-    return _shown(counter, number)
-
-
-def _shown(counter: Counter, value: int) -> Answer:
-    return Answer({"name": counter.name, "value": value}, str(value))
+    return answer_with(name=counter.name, value=number)

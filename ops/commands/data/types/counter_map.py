@@ -23,7 +23,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Whole
 from quorate.ops.cli.exits import DONE, NOT_FOUND
-from quorate.ops.cli.output import Answer, Rows
+from quorate.ops.cli.output import Answer, Rows, answer_with
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
 from quorate.primitives.types.counter_map.handle import CounterMap
@@ -35,7 +35,7 @@ app: Final = commands.app
 @commands.query
 async def get(numbers: CounterMap, key: KeyArgument, /) -> Answer:
     """Print the number of a key; one without an entry is 0."""
-    return _shown(key, await numbers.get(key))
+    return answer_with(key=key, number=await numbers.get(key))
 
 
 @commands.create
@@ -47,7 +47,7 @@ async def add(numbers: CounterMap, key: KeyArgument, number: Whole = 1, /) -> An
     number
         The number to add, 1 by default; it may be negative.
     """
-    return _shown(key, await numbers.add(key, number))
+    return answer_with(key=key, number=await numbers.add(key, number))
 
 
 @commands.create
@@ -60,7 +60,7 @@ async def set_(numbers: CounterMap, key: KeyArgument, number: Whole, /) -> Answe
         The new number.
     """
     await numbers.set(key, number)
-    return _shown(key, number)
+    return answer_with(key=key, number=number)
 
 
 @commands.change
@@ -85,14 +85,13 @@ async def remove(numbers: CounterMap, key: KeyArgument, /) -> Answer | None:
     Exit code 3: the key does not exist.
     """
     number = await numbers.remove(key)
-    return None if number is None else _shown(key, number)
+    return None if number is None else answer_with(key=key, number=number)
 
 
 @commands.change
 async def remove_zeros(numbers: CounterMap, /) -> Answer:
     """Remove all keys whose number is 0, and print how many."""
-    count = await numbers.remove_zeros()
-    return Answer({"name": numbers.name, "removed": count}, str(count))
+    return answer_with(name=numbers.name, removed=await numbers.remove_zeros())
 
 
 @commands.query
@@ -111,13 +110,8 @@ async def items(numbers: CounterMap, /, *, limit: Positive | None = None, ascend
 @commands.query
 async def total(numbers: CounterMap, /) -> Answer:
     """Print the sum of all numbers."""
-    found = await numbers.total()
-    return Answer({"name": numbers.name, "total": found}, str(found))
+    return answer_with(name=numbers.name, total=await numbers.total())
 
 
 declare_contents(commands, "entries")
 declare_watch(commands, keyed=True)
-
-
-def _shown(key: object, number: int) -> Answer:
-    return Answer({"key": key, "number": number}, str(number))

@@ -35,7 +35,7 @@ from quorate.ops.commands.data.following import follow
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
-from quorate.primitives.types.election.handle import Candidate, Deposed, Election, Leadership
+from quorate.primitives.types.election.handle import Deposed, Election, Leadership
 from quorate.router.client.client import Client
 
 commands: Final = Commands(Election)
@@ -117,13 +117,9 @@ async def _told(election: Election) -> AsyncGenerator[Row, None]:
 
 def _parts(found: Leadership) -> Row:
     """The leader as a record; all nulls while there is none."""
-    leader: Candidate | None = found.leader
-    return {
-        "term": found.term if leader is not None else None,
-        "leader": None if leader is None else leader.data,
-        "session": None if leader is None else leader.session,
-        "candidate": None if leader is None else leader.id,
-    }
+    if (leader := found.leader) is None:
+        return dict.fromkeys(("term", "leader", "session", "candidate"))
+    return {"term": found.term, "leader": leader.data, "session": leader.session, "candidate": leader.id}
 
 
 def _line(row: Row) -> str:

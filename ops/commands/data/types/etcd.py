@@ -28,7 +28,7 @@ from typing import Annotated, Final
 from quorate.ops.cli.arguments import FILLED, Condition, Flag, Positive, Revision, read_by
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
-from quorate.ops.cli.output import Answer, Live, Row, Rows, met
+from quorate.ops.cli.output import Answer, Live, Row, Rows, answer_with, met
 from quorate.ops.cli.tables import printable
 from quorate.ops.commands.data.following import follow
 from quorate.ops.commands.data.typed import Commands, declare_compact
@@ -95,8 +95,7 @@ async def put(
     """
     if if_revision is not None:
         return met({"key": key}, await entries.replace(key, value, revision=if_revision, lease=lease or 0))
-    revision = await entries.put(key, value, lease=lease or 0)
-    return Answer({"key": key, "revision": revision}, str(revision))
+    return answer_with(key=key, revision=await entries.put(key, value, lease=lease or 0))
 
 
 @commands.query
@@ -129,8 +128,7 @@ async def size(
     entries: Etcd, /, *, prefix: Annotated[str, FILLED] | None = None, revision: Revision | None = None
 ) -> Answer:
     """Print the number of entries."""
-    count = await entries.size(prefix=prefix, revision=revision)
-    return Answer({"name": entries.name, "size": count}, str(count))
+    return answer_with(name=entries.name, size=await entries.size(prefix=prefix, revision=revision))
 
 
 @commands.change

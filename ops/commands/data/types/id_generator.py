@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.ops.cli.arguments import Positive
-from quorate.ops.cli.output import Answer, Rows
+from quorate.ops.cli.output import Answer, Rows, answer_with
 from quorate.ops.commands.data.typed import Commands
 from quorate.primitives.types.id_generator.handle import IdGenerator
 
@@ -37,5 +37,4 @@ async def take(ids: IdGenerator, count: Positive = 1, /) -> Rows:
 @commands.query
 async def last(ids: IdGenerator) -> Answer:
     """Print the highest id that any client has taken; 0 if there is none."""
-    found = await ids.last()
-    return Answer({"name": ids.name, "last": found}, str(found))
+    return answer_with(name=ids.name, last=await ids.last())

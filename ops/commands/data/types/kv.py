@@ -45,7 +45,7 @@ from quorate.ops.cli.arguments import (
     ValueArgument,
 )
 from quorate.ops.cli.exits import CONDITION, DONE, NOT_FOUND, UsageError
-from quorate.ops.cli.output import Answer, Row, Rows, met
+from quorate.ops.cli.output import Answer, Row, Rows, answer_with, met
 from quorate.ops.cli.values import parse_value, parse_whole, show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.sorting import check_removal, rows_of
@@ -87,8 +87,7 @@ async def put(
         return met({"key": key}, await entries.put_if_absent(key, value, lease=lease))
     if if_revision is not None:
         return met({"key": key}, await entries.replace(key, value, revision=if_revision, lease=lease))
-    revision = await entries.put(key, value, lease=lease)
-    return Answer({"key": key, "revision": revision}, str(revision))
+    return answer_with(key=key, revision=await entries.put(key, value, lease=lease))
 
 
 @commands.query
@@ -125,8 +124,7 @@ async def size(
     entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None
 ) -> Answer:
     """Print the number of entries."""
-    count = await entries.size(prefix=_prefix(prefix), revision=revision)
-    return Answer({"name": entries.name, "size": count}, str(count))
+    return answer_with(name=entries.name, size=await entries.size(prefix=_prefix(prefix), revision=revision))
 
 
 @commands.change

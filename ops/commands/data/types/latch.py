@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.ops.cli.arguments import Positive, Whole
-from quorate.ops.cli.output import Answer
+from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.types.latch.handle import Latch
 
@@ -37,7 +37,7 @@ async def count_down(latch: Latch, number: Positive = 1, /) -> Answer:
     number
         By how much.
     """
-    return _shown(latch, await latch.count_down(number))
+    return answer_with(name=latch.name, count=await latch.count_down(number))
 
 
 @commands.create_and_wait
@@ -53,7 +53,7 @@ async def wait(latch: Latch) -> Answer:
 @commands.query
 async def show(latch: Latch) -> Answer:
     """Print the count."""
-    return _shown(latch, await latch.count())
+    return answer_with(name=latch.name, count=await latch.count())
 
 
 @commands.create
@@ -67,7 +67,3 @@ async def reset(latch: Latch, number: Whole | None = None, /) -> Answer:
     """
     await latch.reset(number)
     return Answer({"name": latch.name, "reset": True})
-
-
-def _shown(latch: Latch, count: int) -> Answer:
-    return Answer({"name": latch.name, "count": count}, str(count))

@@ -29,8 +29,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import Positive, ValueArgument, Whole
 from quorate.ops.cli.exits import NOT_FOUND
-from quorate.ops.cli.output import Answer, Rows, first, met
-from quorate.ops.cli.values import show
+from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.list.handle import List
@@ -73,8 +72,7 @@ async def get(elements: List, index: Whole, /) -> Answer:
 
     Exit code 3: there is no such index.
     """
-    value = await elements.get(index)
-    return Answer({"index": index, "value": value}, show(value))
+    return answer_with(index=index, value=await elements.get(index))
 
 
 @commands.change
@@ -112,8 +110,7 @@ async def pop(elements: List, index: Whole = -1, /) -> Answer:
 
     Exit code 3: there is none.
     """
-    value = await elements.pop(index)
-    return Answer({"name": elements.name, "value": value}, show(value))
+    return answer_with(name=elements.name, value=await elements.pop(index))
 
 
 @commands.query
@@ -128,7 +125,7 @@ async def index(elements: List, value: ValueArgument, /) -> Answer | None:
         JSON if it parses as JSON, else text.
     """
     at = await elements.index(value)
-    return None if at is None else Answer({"name": elements.name, "index": at}, str(at))
+    return None if at is None else answer_with(name=elements.name, index=at)
 
 
 @commands.query

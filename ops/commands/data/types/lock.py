@@ -68,7 +68,7 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import CommandLine, Flag, Seconds
 from quorate.ops.cli.common import NAMING, Naming
-from quorate.ops.cli.output import Answer
+from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
@@ -150,5 +150,4 @@ async def show(lock: Lock) -> Answer | None:
 @commands.query
 async def waiting(lock: Lock) -> Answer:
     """Print how many calls wait for a lock."""
-    count = await lock.waiting()
-    return Answer({"name": lock.name, "waiting": count}, str(count))
+    return answer_with(name=lock.name, waiting=await lock.waiting())

@@ -10,9 +10,8 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import ValueArgument
-from quorate.ops.cli.output import Answer
+from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.cli.program import Parameter
-from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.types.machine.handle import Machine
@@ -38,8 +37,7 @@ async def call(machine: Machine, command: str, /, *arguments: MethodArgument) ->
     arguments
         Its arguments: JSON if they parse as JSON, else text.
     """
-    value = await machine.call(command, *arguments)
-    return Answer({"name": machine.name, "value": value}, show(value))
+    return answer_with(name=machine.name, value=await machine.call(command, *arguments))
 
 
 @commands.query
@@ -57,8 +55,7 @@ async def ask(machine: Machine, query: str, /, *arguments: MethodArgument) -> An
     """
     if not await machine.exists():
         return None
-    value = await machine.ask(query, *arguments)
-    return Answer({"name": machine.name, "value": value}, show(value))
+    return answer_with(name=machine.name, value=await machine.ask(query, *arguments))
 
 
 declare_watch(commands, keyed=True, listed=False)

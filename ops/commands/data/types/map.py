@@ -71,7 +71,7 @@ from quorate.ops.cli.arguments import (
     read_by,
 )
 from quorate.ops.cli.exits import CONDITION, NOT_FOUND
-from quorate.ops.cli.output import Answer, Row, Rows, first, met
+from quorate.ops.cli.output import Answer, Row, Rows, answer_with, first, met
 from quorate.ops.cli.values import parse_seconds, show, show_seconds
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
@@ -108,8 +108,7 @@ async def put(
         if old is None:
             return Answer({"key": key, "previous": None})
         return Answer({"key": key, "previous": _parts(old)}, show(old.value))
-    revision = await entries.put(key, value, ttl=ttl)
-    return Answer({"key": key, "revision": revision}, str(revision))
+    return answer_with(key=key, revision=await entries.put(key, value, ttl=ttl))
 
 
 @commands.query
@@ -147,7 +146,7 @@ async def pop(entries: Map, key: KeyArgument, /) -> Answer | None:
     Exit code 3: the key does not exist.
     """
     value = await entries.pop(key, ABSENT)
-    return None if value is ABSENT else Answer({"key": key, "value": value}, show(value))
+    return None if value is ABSENT else answer_with(key=key, value=value)
 
 
 @commands.query
@@ -195,8 +194,7 @@ async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Ans
     number
         The number to add, 1 by default; it may be negative.
     """
-    value = await entries.increment(key, number)
-    return Answer({"key": key, "value": value}, str(value))
+    return answer_with(key=key, value=await entries.increment(key, number))
 
 
 @commands.create
@@ -220,8 +218,7 @@ async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
 
     Without --timeout, it waits indefinitely.
     """
-    value = (await entries.wait_for([key]))[key]
-    return Answer({"key": key, "value": value}, show(value))
+    return answer_with(key=key, value=(await entries.wait_for([key]))[key])
 
 
 @commands.query

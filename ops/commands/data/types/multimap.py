@@ -22,7 +22,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import KeyArgument, Positive, ValueArgument
 from quorate.ops.cli.exits import DONE, NOT_FOUND
-from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
 from quorate.primitives.types.multimap.handle import Multimap
@@ -34,8 +34,7 @@ app: Final = commands.app
 @commands.create
 async def put(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
     """Add values to a key, and print how many are new to it."""
-    count = await of.put_many([(key, one) for one in (value, *more)])
-    return Answer({"key": key, "added": count}, str(count))
+    return answer_with(key=key, added=await of.put_many([(key, one) for one in (value, *more)]))
 
 
 @commands.query
@@ -59,8 +58,7 @@ async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> A
 @commands.create
 async def replace(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
     """Replace all values of a key, and print how many it had."""
-    count = await of.replace_values(key, (value, *more))
-    return Answer({"key": key, "replaced": count}, str(count))
+    return answer_with(key=key, replaced=await of.replace_values(key, (value, *more)))
 
 
 @commands.change

@@ -32,8 +32,7 @@ from typing import Any, Final
 
 from quorate.ops.cli.arguments import ABSENT, Positive, ValueArgument
 from quorate.ops.cli.exits import CONDITION, Failure, one_line
-from quorate.ops.cli.output import Answer, Rows, first
-from quorate.ops.cli.values import show
+from quorate.ops.cli.output import Answer, Rows, answer_with, first
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_contents
 from quorate.primitives.types.queue.handle import Queue, QueueFull
@@ -103,4 +102,4 @@ declare_watch(commands)
 
 
 def _element(queue: Queue, value: Any) -> Answer | None:
-    return None if value is ABSENT else Answer({"name": queue.name, "value": value}, show(value))
+    return None if value is ABSENT else answer_with(name=queue.name, value=value)

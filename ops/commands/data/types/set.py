@@ -27,7 +27,7 @@ from typing import Final
 
 from quorate.ops.cli.arguments import ElementArgument, Positive, Seconds
 from quorate.ops.cli.exits import DONE, NOT_FOUND
-from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
 from quorate.primitives.types.set.handle import Set
@@ -49,8 +49,7 @@ async def add(
     more
         More elements.
     """
-    count = await elements.add_all([element, *more], ttl=ttl)
-    return Answer({"name": elements.name, "added": count}, str(count))
+    return answer_with(name=elements.name, added=await elements.add_all([element, *more], ttl=ttl))
 
 
 @commands.change

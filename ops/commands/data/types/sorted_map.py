@@ -30,8 +30,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import KeyArgument, Seconds, ValueArgument
-from quorate.ops.cli.output import Answer, Row
-from quorate.ops.cli.values import show
+from quorate.ops.cli.output import Answer, Row, answer_with
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.sorting import TOGETHER, declare_order
 from quorate.ops.commands.data.typed import Commands, declare_contents
@@ -79,7 +78,7 @@ async def append(
         The beginning of the key. A number follows it that only grows.
     """
     key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
-    return Answer({"key": key}, show(key))
+    return answer_with(key=key)
 
 
 declare_order(commands, "entries", _shown)

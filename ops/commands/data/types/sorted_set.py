@@ -19,8 +19,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import KeyArgument, Seconds
-from quorate.ops.cli.output import Answer, Row
-from quorate.ops.cli.values import show
+from quorate.ops.cli.output import Answer, Row, answer_with
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.sorting import TOGETHER, declare_order
 from quorate.ops.commands.data.typed import Commands, declare_contents
@@ -50,7 +49,7 @@ async def append(elements: SortedSet, prefix: KeyArgument, /, *, ttl: Seconds | 
         The beginning of the element. A number follows it that only grows.
     """
     element = await elements.append(prefix, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
-    return Answer({"element": element}, show(element))
+    return answer_with(element=element)
 
 
 declare_order(commands, "elements", _shown)

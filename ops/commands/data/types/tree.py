@@ -24,7 +24,7 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import Condition, Flag, Positive, Revision, ValueArgument
 from quorate.ops.cli.exits import CONDITION, NOT_FOUND
-from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
@@ -99,8 +99,7 @@ async def put(tree: Tree, path: str, value: ValueArgument, /, *, recursive: Flag
     recursive
         Also create the nodes above that are missing.
     """
-    revision = await tree.put(path, value, recursive=recursive)
-    return Answer({"path": path, "revision": revision}, str(revision))
+    return answer_with(path=path, revision=await tree.put(path, value, recursive=recursive))
 
 
 @commands.change

@@ -21,7 +21,7 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import ABSENT, Condition, Revision, Seconds, ValueArgument
 from quorate.ops.cli.exits import CONDITION, NOT_FOUND
-from quorate.ops.cli.output import Answer, met
+from quorate.ops.cli.output import Answer, answer_with, met
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands
@@ -68,8 +68,7 @@ async def set_(
         return met({"name": cell.name}, await cell.replace(value, revision=if_revision, ttl=ttl))
     if if_value is not ABSENT:
         return met({"name": cell.name}, await cell.compare_and_set(if_value, value, ttl=ttl))
-    revision = await cell.set(value, ttl=ttl)
-    return Answer({"name": cell.name, "revision": revision}, str(revision))
+    return answer_with(name=cell.name, revision=await cell.set(value, ttl=ttl))
 
 
 @commands.change

@@ -53,7 +53,7 @@ from typing import Final
 from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.output import Answer, Rows, first
+from quorate.ops.cli.output import Answer, Rows, answer_with, first
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_size
@@ -205,7 +205,7 @@ async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
     removed = await queue.clear(waiting_only=waiting_only)
     if removed is None:
         return Answer({"name": queue.name, "cleared": True})
-    return Answer({"name": queue.name, "removed": removed}, str(removed))
+    return answer_with(name=queue.name, removed=removed)
 
 
 @commands.create
