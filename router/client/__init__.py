@@ -4,6 +4,6 @@
 - ``openers.py``: ``client.map()``, ``client.lock()`` and the like, which return handles
 - ``driver.py``, ``trio_driver.py``, ``asyncio_driver.py``: run the session core, with sockets and timers
 - ``catalog.py``, ``admin.py``: listing and deleting primitives; requests of administrators
-- ``watches.py``, ``leases.py``: watches and leases as the handles use them
+- ``watches.py``, ``holds.py``: watches and leases as the handles use them
 - ``outages.py``: the log messages while no node can be reached
 """

@@ -197,7 +197,6 @@ class AsyncioDriver(ClientDriver):
             dial.cancel()
 
     async def _connect(self, connection: int, address: str) -> None:
-        """Connects to a node."""
         reason, is_refused = NO_ANSWER, False
         try:
             await asyncio.sleep(0)  # Programs may have tasks begin at once, in the middle of a poll.

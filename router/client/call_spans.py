@@ -74,10 +74,12 @@ class CallTracer:
 
     __slots__ = ("_share", "_tracer")
 
-    def __init__(self, share: float) -> None:
+    def __init__(self, share: Any) -> None:
         """``share``: how many of the calls begin a trace of their own. Calls within a span of the program
-        belong to that span's trace, if that is sampled."""
-        self._share: Final = share
+        belong to that span's trace, if that is sampled. Raises ValueError."""
+        if isinstance(share, bool) or not isinstance(share, (int, float)) or not 0 <= share <= 1:
+            raise ValueError(f"tracing is the share of calls to trace, from 0 to 1, not {share!r}")
+        self._share: Final = float(share)
         self._tracer: Final = tracer()
 
     def follow(self, call: Call, outcome: Awaitable[A]) -> Awaitable[A]:
@@ -108,10 +110,3 @@ class CallTracer:
             raise
         span.end()
         return answer
-
-
-def tracer_of(share: Any) -> CallTracer:
-    """The tracer of a client. Raises ValueError unless ``share`` is a number from 0 to 1."""
-    if isinstance(share, bool) or not isinstance(share, (int, float)) or not 0 <= share <= 1:
-        raise ValueError(f"tracing is the share of calls to trace, from 0 to 1, not {share!r}")
-    return CallTracer(float(share))

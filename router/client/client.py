@@ -143,7 +143,7 @@ def tracer_of(share: float) -> CallTracer:
         if (error.name or "").partition(".")[0] != "opentelemetry":
             raise
         raise ImportError("tracing needs OpenTelemetry: pip install 'quorate[telemetry]'") from error
-    return call_spans.tracer_of(share)
+    return call_spans.CallTracer(share)
 
 
 def _identity(credentials: Credentials | None, token: TokenSource | None) -> str:

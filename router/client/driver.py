@@ -37,8 +37,7 @@ from quorate.primitives.errors import (
 from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.wire.records import Answer
 from quorate.router.client.deliveries import DELIVERY
-from quorate.router.client.holds import Holds
-from quorate.router.client.leases import Guards
+from quorate.router.client.holds import Guards, Holds
 from quorate.router.client.outages import Outages, Tell
 from quorate.router.interrupts import uninterrupted
 from quorate.router.links.dialing import delivered_bytes

@@ -1,4 +1,6 @@
-"""Tells holders that their primitive is deleted, and lets go of it in time.
+"""Tells holders that their lease is lost or their primitive is deleted, and lets go of it in time.
+
+``router/session/leases.py`` explains why a holder learns of a lost lease before another client gets the lock.
 
 The group keeps a deleted primitive until its holders have let go (see ``primitives/host/draining.py``). To
 learn of a deletion, the client sends ATTEND for each partition in which it has held something for one or two
@@ -20,7 +22,6 @@ from quorate.primitives.handles.callers import current_callers
 from quorate.primitives.handles.handle import Cancellable, LeaseState
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import SessionOp
-from quorate.router.client.leases import Clock, Guards, HeldLease, LeaseGuard
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import SlotLease
@@ -35,6 +36,11 @@ ATTENDED_MAX: Final = 16_384
 ATTENDED_A_SLOT_MAX: Final = 256
 """The same in one slot, whose commands name each as an exception to what they acknowledge."""
 NEVER: Final = 1 << 62
+
+Clock = Callable[[], int]
+"""Returns milliseconds of a clock that runs while the host sleeps."""
+Guards = dict["LeaseGuard", None]
+"""The entered guards of a client, in their order."""
 
 
 class Driver(Protocol):
@@ -86,13 +92,17 @@ class Place:
         """Whether this client has asked to delete its primitive."""
 
 
-class HeldPartition(HeldLease):
-    """The lease of what one call was granted. It is also lost when the primitive is deleted."""
+class HeldPartition:
+    """The lease of what one call was granted. It is also lost when the primitive is deleted, and stays so."""
 
-    __slots__ = ("_count", "_entered", "_holds", "_place", "caller", "is_deleting")
+    __slots__ = (
+        "_clock", "_count", "_entered", "_guards", "_holds", "_lease", "_place", "caller", "is_deleting",
+    )
 
     def __init__(self, holds: Holds, place: Place, clock: Clock, guards: Guards) -> None:
-        super().__init__(place.lease, clock, guards)
+        self._lease: Final = place.lease
+        self._clock: Final = clock
+        self._guards: Final = guards
         self._holds: Final = holds
         self._place = place
         self._count = 0
@@ -115,22 +125,22 @@ class HeldPartition(HeldLease):
 
     def remaining(self) -> float:
         """Seconds until the lease is lost unless it is renewed; 0 once it is lost."""
-        return 0.0 if self.is_deleted else super().remaining()
+        return 0.0 if self.is_deleted else self._lease.clock.remaining_ms(self._clock()) / 1000
 
     def guard(self, scope: Cancellable) -> LeaseGuard:
         """Returns a context manager that cancels ``scope`` when the lease is lost."""
         self.caller = ref(current_callers()[-1])
-        return _PartitionGuard(self, scope)
+        return LeaseGuard(self, scope)
 
     def hold(self) -> None:
         """Keeps the lease alive for one more thing that is held."""
-        super().hold()
+        self._lease.hold()
         self._count += 1
         if self._count == 1:
             self._place = self._holds.join(self._place, self)
 
     def release(self) -> None:
-        super().release()
+        self._lease.release()
         self._count -= 1
         if not self._count:
             self._holds.leave(self._place, self)
@@ -141,26 +151,42 @@ class HeldPartition(HeldLease):
             guard.lose()
 
 
-class _PartitionGuard(LeaseGuard):
-    """Also cancels its scope when the primitive is deleted."""
+class LeaseGuard:
+    """While it is entered, cancels a scope when the lease is lost or the primitive is deleted."""
 
-    __slots__ = ("_held",)
+    __slots__ = ("_held", "_scope", "lost")
 
     def __init__(self, held: HeldPartition, scope: Cancellable) -> None:
-        super().__init__(held._lease, held._clock, scope, held._guards)
         self._held: Final = held
+        self._scope: Final = scope
+        self.lost = False
+        """Whether the lease was lost before the guard was left."""
+
+    def lose(self) -> None:
+        self.lost = True
+        self._scope.cancel()
 
     def __enter__(self) -> LeaseGuard:
-        self._held._entered.append(self)
-        if self._held.is_deleted:
+        """Cancels the scope at once if the lease is already lost."""
+        held = self._held
+        held._entered.append(self)
+        if held.is_deleted:
             self.lose()
-        return super().__enter__()
+        held._lease.watch(self)
+        held._guards[self] = None
+        if not held._lease.clock.is_alive(held._clock()):
+            self.lose()
+        return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._held._entered.remove(self)
-        super().__exit__(kind, error, trace)
+        held = self._held
+        held._entered.remove(self)
+        held._lease.unwatch(self)
+        held._guards.pop(self, None)
+        if not held._lease.clock.is_alive(held._clock()):
+            self.lost = True
 
 
 class Holds:

@@ -71,7 +71,6 @@ def _log(level: int, line: str, event: str, **fields: Any) -> None:
 
 
 def log_outage(outage: Outage) -> None:
-    """Tells the program's log."""
     if outage.failures:
         _log(logging.WARNING, str(outage), "no node can be reached", failures=dict(outage.failures))
     else:

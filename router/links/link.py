@@ -89,7 +89,7 @@ class ByteLink(Protocol):
 
 @uninterrupted
 class SocketLink:
-    """A link over TCP.
+    """A :class:`ByteLink` over TCP.
 
     :meth:`send` writes to the socket directly while the queue is empty; :meth:`run` sends the rest. If the
     peer does not read and the queue reaches its limit, the link is lost, so that one slow peer delays no
@@ -158,12 +158,10 @@ class SocketLink:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the connection is known to be gone. Nothing is sent after that."""
         return self._lost is not None
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that wait to be sent."""
         return self._queued
 
     def send(self, data: bytes) -> bool:
@@ -210,7 +208,6 @@ class SocketLink:
         return taken
 
     async def drained(self) -> None:
-        """Waits until nothing is queued or the link is lost. One task at a time may wait."""
         def abort(_: object) -> trio.lowlevel.Abort:
             self._drainer = None
             return trio.lowlevel.Abort.SUCCEEDED
@@ -284,8 +281,6 @@ class SocketLink:
         return data
 
     async def receive_into(self, take: Callable[[bytes], bool]) -> None:
-        """Passes everything that arrives to ``take`` until it returns False. Raises :class:`LinkLost`, and
-        whatever ``take`` raises."""
         if self._poller is None:
             while take(await self.receive()):
                 pass

@@ -46,7 +46,6 @@ class MemoryLink:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the connection is known to be gone. Nothing is sent after that."""
         return self._lost is not None
 
     @property
@@ -84,8 +83,6 @@ class MemoryLink:
         return self._take()
 
     async def receive_into(self, take: Callable[[bytes], bool]) -> None:
-        """Passes everything that arrives to ``take`` until it returns False. Raises ``LinkLost``, and
-        whatever ``take`` raises."""
         while take(await self.receive()):
             pass
 
@@ -172,7 +169,6 @@ class MemoryLink:
         self._lose("closed")
 
     def fileno(self) -> int:
-        """Always -1."""
         return -1
 
     def _lose(self, reason: str) -> None:

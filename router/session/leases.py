@@ -22,7 +22,7 @@ Four rules keep this order:
 4. A lost lease stays lost, even if a confirmation follows: the holder may have been told already.
 
 At the deadline, ``SessionCore.poll`` reports the lease as lost, and the driver cancels each ``LeaseGuard``
-(``router/client/leases.py``). A paused process misses that poll. So every use of a lease reads the clock
+(``router/client/holds.py``). A paused process misses that poll. So every use of a lease reads the clock
 again, and that clock runs while the host sleeps. A process can still be paused between a check and its next
 action. Only a fencing token protects against that.
 

@@ -290,7 +290,6 @@ def _decode_seen(item: Any) -> Seen | None:
 
 
 def encode_welcome(welcome: Welcome) -> bytes:
-    """Encodes the node's first frame."""
     *items, capabilities = welcome
     blob = b"" if capabilities is None else _encode_capabilities(capabilities)
     return encode_control(FrameKind.WELCOME, items, blob)
