@@ -74,7 +74,6 @@ _PARAMETERS: Final = re.compile(r", (?=\*|\w+[:=])")
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of the page."""
     return {REFERENCE / "api.generated.md": Page().text()}
 
 
@@ -201,7 +200,6 @@ class Page:
         """Where each member is described: classes that inherit it refer to that."""
 
     def text(self) -> str:
-        """The whole page."""
         types = [found.handle for found in TYPES]
         nodes = ["embedded", "Replica", "ReplicaConfig"]
         client = ["connect", "Client", "Session", "Together", "step"]
@@ -295,7 +293,6 @@ class Page:
 
 
 def is_error(thing: Any) -> bool:
-    """Whether it is a class of errors."""
     return inspect.isclass(thing) and issubclass(thing, BaseException)
 
 

@@ -50,7 +50,6 @@ _HANDLES: Final = frozenset(found.handle for found in TYPES)
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of each file."""
     return {ROOT / "router" / "blocking" / "handles_generated.py": Writer().text()}
 
 
@@ -78,7 +77,6 @@ class Writer:
         self._by_hand: Final[set[str]] = set()
 
     def text(self) -> str:
-        """The whole module."""
         while self._waiting:
             self._write(self._waiting.pop(0))
         self._imports.update((remote.__name__, name) for name in self._by_hand)

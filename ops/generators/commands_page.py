@@ -34,7 +34,6 @@ Where a command has both, give either `--partitions` or `--pinned`, either `--te
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of the page."""
     types = sorted(TYPES, key=lambda found: found.commands)
     contents = ",\n".join(f"[`{found.commands}`](#{found.commands})" for found in types)
     parts = [HEAD, contents, *(part for found in types for part in section(found))]

@@ -23,7 +23,6 @@ _OF_LEASE: Final = ("held", "until")
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """Returns the text of each file."""
     writer = _Writer(schema)
     return {
         FOLDER / f"{name}_generated.go": "\n".join([_HEAD, f"import {imports}\n", *parts])

@@ -117,7 +117,6 @@ public void serve(Function<V, V> handler) {
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """Returns the text of each file."""
     found = {}
     for name, text in _Writer(schema).classes():
         imports = "".join(
@@ -433,11 +432,8 @@ class _Writer:
             )
 
     def message_codec(self, message: Message) -> str:
-        own, variables, is_pair = (
-            self.type(message.name),
-            self.variables(message.name),
-            message.role == "pair",
-        )
+        own, variables = self.type(message.name), self.variables(message.name)
+        is_pair = message.role == "pair"
         write, read = "null", f"new {own}({_join(('in', *variables.lower()))})"
         if message.role != "held":
             write = "(out, it) -> out"

@@ -122,7 +122,6 @@ def constructor(kind: type) -> Method:
 
 @cache
 def read_module(name: str) -> Module:
-    """Parses a module."""
     tree = ast.parse(getsource(import_module(name)))
     imports = {
         alias.asname or alias.name: (node.module or "", alias.name)

@@ -42,7 +42,6 @@ IMPORTED: Final = ("LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of each file."""
     return {
         ROOT / "router" / "client" / "openers_generated.py": openers(),
         ROOT / "quorate" / "_names_generated.py": package(),

@@ -58,7 +58,6 @@ def permitted(argument: Argument) -> str:
 
 
 def row(*cells: str) -> str:
-    """A row of a table."""
     return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
 
 
@@ -85,7 +84,6 @@ def section(described: Operations) -> Iterator[str]:
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of the page."""
     lines = [HEAD]
     for number, described in sorted(OPERATIONS.items()):
         if number > Type.SYSTEM:

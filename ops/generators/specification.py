@@ -59,7 +59,6 @@ def _promises(schema: Schema) -> Iterator[str]:
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    """Returns the text of each file."""
     parts = [HEAD, _errors(schema), *map(_service, schema.services), *map(_message, schema.messages.values())]
     bare = json.loads(
         msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k not in _DOCS}

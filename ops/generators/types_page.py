@@ -21,12 +21,10 @@ In a type's source folder, `handle.py` runs in the client and `machine.py` in ev
 
 
 def files() -> dict[Path, str]:
-    """Returns the text of the page."""
     return {REFERENCE / "types.generated.md": HEAD + "".join(map(row, sorted(TYPES)))}
 
 
 def row(found: PrimitiveType) -> str:
-    """A type's line in the table."""
     opening = (handle(found.name).__doc__ or found.summary).partition("\n\n")[0]
     about = re.sub(r":\w+:`|``", "`", " ".join(f"{opening} {found.features}".split()))
     cells = (

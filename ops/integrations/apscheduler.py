@@ -34,10 +34,9 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_RUNNING
 
-from quorate.ops.integrations.clients import Shared, await_end
+from quorate.ops.integrations.clients import Shared, await_end, check_options, check_seconds
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of, persist
-from quorate.ops.integrations.settings import check_options, check_seconds
 from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry

@@ -1,4 +1,5 @@
-"""The clients that a process shares among all connections, backends and stores that a tool opens.
+"""The clients that a process shares among all connections, backends and stores that a tool opens, and
+the checks of the tools' settings.
 
 When another cluster takes the place of a client's own, as after ``quorate dev`` restarts with new data, that
 client is *replaced*: it is closed, and the tools go on with a new one. See :class:`Shared`.
@@ -7,6 +8,7 @@ client is *replaced*: it is closed, and the tools go on with a new one. See :cla
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, wait
@@ -15,6 +17,7 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import ClientClosed, QuorateError
+from quorate.primitives.wire.limits import TTL_MS_MAX
 from quorate.router.blocking.client import connect, end_with, mismatch_of
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
@@ -25,12 +28,34 @@ R = TypeVar("R")
 SCHEMES: Final = ("quorate", "quorates")
 CLIENT_OPTIONS: Final = ("session_timeout", "namespace", "name", "tls", "token", "plaintext_token", "tracing")
 """The settings of a tool that are arguments of ``quorate.blocking.connect``."""
+SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
+"""The longest delay or time to live, with room for margins."""
 
 logger: Final = logging.getLogger("quorate.clients")
 
 _clients: Final[dict[object, Client]] = {}
 """The first client by its URL and options, and each later one by the client that it replaces."""
 _replaced: Final[set[Client]] = set()
+
+
+def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
+    """Raises ValueError for an option that is neither one of the client nor among ``own``."""
+    known = (*own, *CLIENT_OPTIONS)
+    for name in options:
+        if name not in known:
+            raise ValueError(f"{place} has no option {name!r}; choose from {', '.join(known)}")
+
+
+def check_seconds(place: str, seconds: object) -> float:
+    """Returns a length of time. Raises ValueError unless it is a finite number above 0."""
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
+        raise ValueError(f"{place} is {seconds!r}; give a number of seconds above 0")
+    return float(seconds)
+
+
+def time_to_live(seconds: float | None) -> float | None:
+    """Returns None, which means for ever, for a time that is longer than the cluster can count."""
+    return None if seconds is None or seconds > SECONDS_MAX else float(seconds)
 
 
 def is_cluster_url(url: object) -> bool:

@@ -16,10 +16,9 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
-from quorate.ops.integrations.clients import Shared, call_each
+from quorate.ops.integrations.clients import Shared, call_each, check_options, check_seconds, time_to_live
 from quorate.ops.integrations.outages import TRANSIENT, outage_of
 from quorate.ops.integrations.parts import LargeMap, is_large
-from quorate.ops.integrations.settings import check_options, check_seconds, time_to_live
 from quorate.primitives.errors import SessionLost, TooLarge
 from quorate.router.blocking.handles_generated import Client, Grant, Lock
 

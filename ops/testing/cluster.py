@@ -298,7 +298,6 @@ class Cluster:
         self.__exit__(kind, error, trace)  # Blocks for some 50 ms, and so cannot be cancelled.
 
     def _start(self) -> None:
-        """Starts all nodes."""
         with self._lock, ExitStack() as resources:
             if self._resources is not None:
                 raise RuntimeError("a test cluster can be entered only once; make a new one")

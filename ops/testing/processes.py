@@ -46,7 +46,6 @@ class Launcher:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the process has ended."""
         return self._process.poll() is not None
 
     def ask(self, request: Request, channel: socket.socket | None = None) -> int:
@@ -138,7 +137,6 @@ class NodeProcess:
             raise self.failure(None if reached else f"does not serve after {seconds:g} s")
 
     def has_ended(self) -> bool:
-        """Whether the process has ended."""
         return self._wait(lambda: self._has_ended, 0.0)
 
     def wait_ended(self, seconds: float) -> int:

@@ -28,14 +28,12 @@ class SeverableNetwork:
         self._pollers: Final[list[_PausablePoller]] = []
 
     def cut(self) -> None:
-        """Cuts the node off."""
         if self._reconnected is None:
             self._reconnected = trio.Event()
             for poller in self._pollers:
                 poller.pause()
 
     def reconnect(self) -> None:
-        """Ends the cut."""
         if self._reconnected is not None:
             self._reconnected.set()
             self._reconnected = None

@@ -30,10 +30,9 @@ from quorate.ops.integrations.celery.results.chords import (
 )
 from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
-from quorate.ops.integrations.clients import Shared, until_replaced
+from quorate.ops.integrations.clients import Shared, check_options, time_to_live, until_replaced
 from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.parts import LargeMap
-from quorate.ops.integrations.settings import check_options, time_to_live
 from quorate.primitives.errors import TooLarge
 from quorate.router.blocking.handles_generated import Client
 

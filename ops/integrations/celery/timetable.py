@@ -20,8 +20,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from celery import schedules
 
-from quorate.ops.integrations.clients import Shared, is_cluster_url
-from quorate.ops.integrations.settings import check_options, check_seconds
+from quorate.ops.integrations.clients import Shared, check_options, check_seconds, is_cluster_url
 from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
 SENDER: Final = "sender"

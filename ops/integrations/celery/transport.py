@@ -86,7 +86,6 @@ class Transport(base.Transport):
             flower.prepare()
 
     def driver_version(self) -> str:
-        """Returns Quorate's version."""
         return version("quorate")
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
@@ -122,7 +121,6 @@ class Transport(base.Transport):
         return Channel(connection)
 
     def close_channel(self, channel: Any) -> None:
-        """Closes a channel."""
         channel.close()
 
     def drain_events(self, connection: ConnectionState, timeout: float | None = None, **_: Any) -> None:

@@ -19,9 +19,8 @@ from kombu.utils.json import dumps, loads
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of
 from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands
-from quorate.ops.integrations.clients import call_each
+from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.outages import TRANSIENT
-from quorate.ops.integrations.settings import time_to_live
 from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.wire.limits import KEY_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client

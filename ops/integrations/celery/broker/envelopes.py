@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from kombu.utils.json import dumps, loads
 
+from quorate.ops.integrations.clients import SECONDS_MAX, time_to_live
 from quorate.ops.integrations.parts import BYTES_MAX, is_reference
-from quorate.ops.integrations.settings import SECONDS_MAX, time_to_live
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
