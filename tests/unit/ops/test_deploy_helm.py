@@ -180,11 +180,11 @@ def test_a_pod_on_a_database_has_arguments_that_serve_accepts(name: str) -> None
     words = [word.replace("$(POD)", "shop-0") for word in pod["containers"][0]["args"]]
     command, _, rest = build().find(words)
     assert isinstance(command, Command)
-    _, named = command.bind(rest)
+    options = command.bind(rest)[1]["options"]
     given = SETS[name]["database"]
-    assert named["database_schema"] == given.get("schema", "quorate")
-    assert named.get("database_failover") == given.get("failover")
-    assert named.get("takeover") == given.get("takeover")
+    assert options.database_schema == given.get("schema", "quorate")
+    assert options.database_failover == given.get("failover")
+    assert options.takeover == given.get("takeover")
 
 
 def test_scaling_a_cluster_on_a_database_changes_only_the_count() -> None:
