@@ -38,7 +38,7 @@ from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.moving.joining import join
 from quorate.primitives.host.moving.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import ENDED_COUNT_KEPT_MS, Session, SessionInfo, SessionTable
-from quorate.primitives.host.slots import DueTimer, Frozen, Slots
+from quorate.primitives.host.slots import DueTimer, Slots
 from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
@@ -173,7 +173,6 @@ class Applier:
         self._timers: Final = slots.timers
         self.session_table: Final = SessionTable(self._tables, rows, limits.sessions_max, slots.sessions)
         """The group's sessions. Only entries may change them."""
-        self._sessions: Final = self.session_table
         self._alive: Final = self.session_table.alive
         self._instances: Final = Instances(self._tables, machines, slots.moved)
         self._histories: Final = Histories(self._tables, limits.history, limits.rows_a_command_max)
@@ -342,16 +341,6 @@ class Applier:
         return deleted is not None and U64.unpack(deleted)[0] > revision
 
     @property
-    def ownership_version(self) -> int:
-        """Grows whenever the owned slots change."""
-        return self.slots.version
-
-    @property
-    def served(self) -> Mapping[int, int]:
-        """The slots that the group serves, with their epochs."""
-        return self._owned
-
-    @property
     def is_unused(self) -> bool:
         """Whether its flushed rows have everything that it knows, and neither sessions nor watches need it.
         """
@@ -410,15 +399,6 @@ class Applier:
             slot = min(frozen.slots)
             awaited += [slot, frozen.slots[slot]]
         return awaited
-
-    @property
-    def frozen(self) -> Mapping[int, Frozen]:
-        """By move: the slots that the group owns but does not serve."""
-        return self.slots.frozen
-
-    def owned(self) -> dict[int, int]:
-        """The slots that the group owns, frozen ones included, with their epochs."""
-        return self.slots.owned()
 
     # -- changing the state --------------------------------------------------------------------------------
 

@@ -141,7 +141,7 @@ class DiskSpace(TypedDict):
 
 
 class NodeCondition(TypedDict, total=False):
-    """A node's own diagnosis, from ``shards/frontends/monitoring/condition.py``. Empty while it starts."""
+    """A node's own diagnosis, from ``shards/frontends/monitoring/health.py``. Empty while it starts."""
 
     problems: list[list[str]]
     """Name and text of each failed check of ``/readyz``."""

@@ -120,7 +120,7 @@ class Stage(Engines):
         """Whether no node knows of an unfinished move."""
         return all(
             engine.cluster is not None and not engine.cluster.moves
-            and not any(driver.applier.frozen for driver in engine.groups.values())
+            and not any(driver.applier.slots.frozen for driver in engine.groups.values())
             for engine in self.up.values()
         )
 

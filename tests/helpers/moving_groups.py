@@ -500,7 +500,7 @@ class World:
         """Refuses the attempt, and serves the slots again."""
         assert self.log(move, MoveStep.REFUSE) == Code.OK
         if move.is_frozen:
-            frozen = self.groups[move.source].applier.frozen[move.id]
+            frozen = self.groups[move.source].applier.slots.frozen[move.id]
             assert self.log(move, MoveStep.THAW, attempt=frozen.attempt) == Code.OK
         move.is_frozen = False
         if move.export is not None:

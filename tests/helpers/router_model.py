@@ -378,7 +378,7 @@ class ModelCluster:
                 gone.append([group_id, number, *rest[:1]])
             else:
                 group.heard[number] = self.now_ms
-                confirmed.append([group_id, number, group.applier.ownership_version, *rest[:1]])
+                confirmed.append([group_id, number, group.applier.slots.version, *rest[:1]])
         return [confirmed, gone]
 
     def lag(self, group_id: int, node: int, lags: bool = True) -> None:

@@ -68,7 +68,7 @@ class Cluster(Hosts[bytes, SimNode]):
         self._retired: set[NodeId] = set()
 
     def crash(self, node: NodeId) -> None:
-        self.snapshots += self.up[node].engine.snapshots.installed
+        self.snapshots += self.up[node].engine.snapshots.receiver.installed
         super().crash(node)
         self.stopped(node)
 
@@ -226,7 +226,7 @@ class Cluster(Hosts[bytes, SimNode]):
     @property
     def installed(self) -> int:
         """The number of snapshots installed so far."""
-        return self.snapshots + sum(node.engine.snapshots.installed for node in self.up.values())
+        return self.snapshots + sum(node.engine.snapshots.receiver.installed for node in self.up.values())
 
     # --- Checks after healing -----------------------------------------------------------------------
 

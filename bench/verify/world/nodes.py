@@ -314,10 +314,11 @@ class SimNode:
         if applier is not None and (before is None or before[3] != now[3]):
             numbers = [number for number, _, _ in applier.sessions]
             self._ledgers.sessions[group].observed(replica.id, replica.applied, numbers)
-            ownership = (replica.id, applier.ownership_version, *applier.frozen)
+            ownership = (replica.id, applier.slots.version, *applier.slots.frozen)
             if self._ownership.get(group) != ownership:
                 self._ownership[group] = ownership
-                self._ledgers.slots.observed(group, replica.applied, applier.revision, applier.served)
+                served = applier.slots.epochs
+                self._ledgers.slots.observed(group, replica.applied, applier.revision, served)
         term, role, commit, applied, last, _ = now
         self._trace(
             self._who, f"g{group} {ROLES[role]} term {term} last {last} commit {commit} applied {applied}"

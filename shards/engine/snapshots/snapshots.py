@@ -28,16 +28,6 @@ class Snapshots:
         self.backups: Final = Backups(context.groups, context.settings, store)
 
     @property
-    def sent(self) -> int:
-        """Snapshots that followers have installed from here, since the start."""
-        return self.sender.sent
-
-    @property
-    def installed(self) -> int:
-        """Snapshots installed here since the start."""
-        return self.receiver.installed
-
-    @property
     def is_idle(self) -> bool:
         """Whether there is no transfer, and nothing left to delete."""
         return self.sender.is_idle and self.receiver.is_idle and self.backups.is_idle

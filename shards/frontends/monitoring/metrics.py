@@ -307,11 +307,11 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     Family("syncs_total", "Syncs of the store's log to the disk.", lambda now: now.engine.writer.syncs),
     Family(
         "snapshots_sent_total", "Snapshots that followers have installed from this node.",
-        lambda now: now.engine.snapshots.sent,
+        lambda now: now.engine.snapshots.sender.sent,
     ),
     Family(
         "snapshots_installed_total", "Snapshots that this node has installed.",
-        lambda now: now.engine.snapshots.installed,
+        lambda now: now.engine.snapshots.receiver.installed,
     ),
     Family(
         "sessions",

@@ -31,8 +31,8 @@ _ARRIVED: Final = 1 << 32
 
 def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
     """The slots that a group owns after these entries, with their epochs. Applying them would need writes."""
-    slots = applier.owned()
-    frozen = {move: one.slots for move, one in applier.frozen.items()}
+    slots = applier.slots.owned()
+    frozen = {move: one.slots for move, one in applier.slots.frozen.items()}
     for record in _moves(entries):
         if record.step == MoveStep.FREEZE:
             frozen[record.move] = decode_slots(record.body)
@@ -58,9 +58,9 @@ def _moves(entries: Iterable[Entry]) -> Iterator[Move]:
 
 def keep_only(applier: Applier, kept: Container[int], flush: Callable[[], None]) -> None:
     """Ends the moves of a group, and deletes its other slots. ``flush`` writes the applier's changes."""
-    for move, frozen in list(applier.frozen.items()):
+    for move, frozen in list(applier.slots.frozen.items()):
         apply_whole(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
-    foreign = {slot: epoch for slot, epoch in applier.owned().items() if slot not in kept}
+    foreign = {slot: epoch for slot, epoch in applier.slots.owned().items() if slot not in kept}
     if foreign:
         apply_whole(applier, [encode_move(Move(MoveStep.FREEZE, _NO_MOVE, 1, 0, encode_slots(foreign)))])
         flush()

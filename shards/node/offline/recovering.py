@@ -375,9 +375,9 @@ class Survivor:
                 keep_only(applier, self._older[group], flush)
             flush()
             last_known = known.get(group, applier.revision)
-            self._note_lost(stored, list(applier.served), last_known, revision, skipped)
+            self._note_lost(stored, list(applier.slots.epochs), last_known, revision, skipped)
         applier.raise_revision(revision)
-        slots = applier.owned()
+        slots = applier.slots.owned()
         batch = self._batch()
         applier.flush(StateSink(batch, group, stored.epoch))
         # New members need a snapshot, since the log does not have everything that was done here.

@@ -135,7 +135,7 @@ class Restoring:
         owners: dict[int, tuple[int, GroupId]] = {}
         for group in self._epochs:
             if group != SYSTEM_GROUP:
-                for slot, epoch in self._applier(group).owned().items():
+                for slot, epoch in self._applier(group).slots.owned().items():
                     owners[slot] = max(owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
         missing = SLOTS - len(owners)
         if missing:

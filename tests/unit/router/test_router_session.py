@@ -390,7 +390,7 @@ def test_deferred_calls_delay_no_others_and_are_all_granted() -> None:
     assert granted == sorted(granted) and len(set(granted)) == 100
     group = cluster.groups[GroupId(1)]
     driver.wait(*[driver.command(ref, LockOp.RELEASE, [1]) for _ in range(2)])
-    session = next(iter(group.applier._sessions.alive.values()))
+    session = next(iter(group.applier.session_table.alive.values()))
     assert all(dedup.held <= 2 for dedup in session.dedups.values())
 
 

@@ -105,10 +105,10 @@ def test_the_slots_epoch_is_checked_when_applied_and_when_asked_lower_and_higher
 
 def test_ownership_survives_a_reload() -> None:
     group, _, _ = probed()
-    version = group.applier.ownership_version
+    version = group.applier.slots.version
     group.reload()
     assert group.applier.owns(SLOT, 1)
-    assert group.applier.ownership_version == version
+    assert group.applier.slots.version == version
 
 
 def test_a_command_for_an_unknown_primitive_is_refused_and_uses_its_number() -> None:

@@ -143,7 +143,7 @@ def test_a_joint_membership_ends_by_itself_and_a_learner_catches_up_by_snapshot(
     assert engines.up[NodeId(2)].groups[GROUP].replica.membership == final
     engines.start(3)
     engines.run(2000)
-    assert engines.up[NodeId(3)].snapshots.installed
+    assert engines.up[NodeId(3)].snapshots.receiver.installed
     assert engines.up[NodeId(3)].groups[GROUP].replica.membership == final
     assert engines.have_met()
     assert not leader.transfer(NodeId(3))

@@ -114,7 +114,7 @@ def test_the_names_of_a_group_are_not_listed_while_some_of_its_slots_are_frozen(
 
     def take(answer: Answer) -> None:
         assert answer.code == Code.OK
-        assert not leader.applier.frozen
+        assert not leader.applier.slots.frozen
         listed.append(len(decode_listed(answer.result)[0]))
 
     stage.begin_move(A, B, [slot])
@@ -138,7 +138,7 @@ def test_slots_of_a_group_freeze_one_move_after_the_other_with_gaps() -> None:
     frozen: list[tuple[int, set[int]]] = []
     while not stage.are_settled():
         stage.run(1)
-        frozen.append((stage.clock.now_ms, set(leader.groups[A].applier.frozen)))
+        frozen.append((stage.clock.now_ms, set(leader.groups[A].applier.slots.frozen)))
     assert all(len(moves) <= 1 for _, moves in frozen)
     assert len(set().union(*(moves for _, moves in frozen))) >= 5
     times = [at_ms for at_ms, moves in frozen if moves]
@@ -216,7 +216,7 @@ def test_a_source_leader_that_does_not_know_the_move_yet_waits(monkeypatch: pyte
         stage.up[new].groups[A].replica.campaign(force=True)
         stage.run(50)
     stage.run(500)
-    assert stage.up[new].groups[A].applier.frozen
+    assert stage.up[new].groups[A].applier.slots.frozen
     assert not stage.owners(slot)
     lags = False
     stage.start(old)

@@ -51,7 +51,7 @@ def test_a_replica_that_missed_entries_which_were_cut_catches_up_by_snapshot() -
     before = engines.up[NodeId(3)].groups[GROUP]
     engines.run(1000)
     after = engines.up[NodeId(3)].groups[GROUP]
-    assert engines.up[NodeId(3)].snapshots.installed >= 1
+    assert engines.up[NodeId(3)].snapshots.receiver.installed >= 1
     assert after is not before
     assert after.epoch > before.epoch
     assert len(after.applier.sessions) == 30
@@ -185,7 +185,7 @@ def test_a_restarted_sender_does_not_continue_the_transfer_of_its_former_boot(st
     engines.reconnect(number, 3)
     engines.run(500)
     assert len(receiver.groups[GROUP].applier.sessions) == 32
-    assert receiver.snapshots.installed == 1
+    assert receiver.snapshots.receiver.installed == 1
     assert engines.have_met()
     assert not engines.notes
 
@@ -227,7 +227,7 @@ def test_hashing_of_a_replaced_state_is_finished() -> None:
     driver.applying._hash_jobs.append(HashJob(b"n" * 16, 1, rows))
     receiver._hashes.add(driver)
     engines.run(1000)
-    assert receiver.snapshots.installed
+    assert receiver.snapshots.receiver.installed
     assert receiver.groups[GROUP].applying.is_hashing
     rows.ends = True
     engines.run(50)
@@ -240,7 +240,7 @@ def test_a_snapshot_of_another_version_is_refused_with_the_reason(monkeypatch: p
     encode = snapshotwire.encode_head
     monkeypatch.setattr(f"{SENDING}.encode_head", lambda membership: encode(membership, 7))
     engines.run(500)
-    assert engines.up[NodeId(3)].snapshots.installed == 0
+    assert engines.up[NodeId(3)].snapshots.receiver.installed == 0
     [here, there] = [note for note in engines.notes if "version 7" in note][:2]
     assert "run one release on all nodes" in here
     assert "version 7" in there
@@ -257,7 +257,7 @@ def test_a_snapshot_whose_membership_lacks_the_receiver_is_refused(monkeypatch: 
     others = Membership((ReplicaId(98), ReplicaId(99)))
     monkeypatch.setattr(f"{SENDING}.encode_head", lambda membership: encode(others))
     engines.run(500)
-    assert engines.up[NodeId(3)].snapshots.installed == 0
+    assert engines.up[NodeId(3)].snapshots.receiver.installed == 0
     assert any("is no member of the group" in note for note in engines.notes)
 
 
@@ -267,7 +267,7 @@ def test_a_snapshot_with_a_wrong_hash_is_refused(monkeypatch: pytest.MonkeyPatch
     encode = encode_end
     monkeypatch.setattr(f"{SENDING}.encode_end", lambda rows, digest: encode(rows, b"x" * 16))
     engines.run(500)
-    assert engines.up[NodeId(3)].snapshots.installed == 0
+    assert engines.up[NodeId(3)].snapshots.receiver.installed == 0
     assert any("does not match its hash" in note for note in engines.notes)
     monkeypatch.undo()
     engines.run(3000)

@@ -84,7 +84,7 @@ def test_a_node_is_ready_from_when_it_has_applied_what_it_missed(
         engines.write(1) if missed else engines.run(5)
     assert engines.is_ready
     assert engine.groups[GROUP].replica.applied >= committed
-    assert not engine.snapshots.installed
+    assert not engine.snapshots.receiver.installed
     assert not missed or f"catching up in group {GROUP}" in said
     for _ in range(50):
         engines.write(1)
