@@ -13,7 +13,9 @@ To add an option to ``quorate serve``, say ``--watches-max``:
 2. Add a row to the table in ``docs/configuration.md``.
 3. Add a field of the same name at the end of ``ReplicaConfig`` (``replica.py``). That class is public, so
    run ``make generated`` and ``python -m tests.compat.public_api``.
-4. Run ``pytest tests/unit/ops/test_node_options.py``. It names whatever is still missing.
+4. Run ``pytest tests/unit/ops/test_node_options.py``. It names a missing row or field.
+5. If pods should take the option, add it to ``settings`` in the charts under ``ops/deploy/helm``: their
+   schemas refuse other keys.
 
 A parser sees one value. Checks that involve several options, and defaults that depend on other options,
 belong in ``config.py``. ``quorate dev`` passes on each field of ``DevOptions`` that is named like an option.

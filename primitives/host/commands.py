@@ -21,7 +21,7 @@ change or snapshot can keep one without the other.
 The table's rows are stored under the slot, so they also move with it (``moving/moves.py``). For example, a
 client sends ``add 1`` as its command 7 in a slot that is moving from group A to group B, and gets no answer:
 
-- If the command precedes FREEZE in A's log, A applies it. The new number reaches B together with a table in
+- If the command precedes FREEZE in A's log, A applies it. The counter's value reaches B with a table in
   which ``last`` is 7. B answers the retry from that table.
 - If it follows FREEZE, A refuses it with WRONG_SLOT. Then, or if it was lost, the table reaches B with
   ``last`` 6, and B executes the retry.
@@ -32,8 +32,9 @@ client keeps its sequence numbers in B, and claims the table there by a JOIN (``
 The trap: a table that is forgotten while its client can still retry turns a retry into a new command. So
 nothing is evicted. A full table refuses new commands (ANSWERS_FULL), and a table is removed only after its
 session has ended. From then on, the session's commands get SESSION_LOST. If the client has sent such a
-command more than once, it reports the outcome as unknown instead of repeating the command in a new session
-(``router/session/registrations.py``). ``sessions.py`` explains how a command finds its session.
+command more than once, the command may have taken effect. So the client raises ``SessionLost``, and does not
+repeat it in a new session (``router/session/registrations.py``). ``sessions.py`` explains how a command finds
+its session.
 """
 
 from __future__ import annotations
@@ -90,8 +91,9 @@ class Commands:
     def apply(self, command: Command) -> bytes | None:
         """Applies a command and returns its answer, or None if the reply is deferred.
 
-        ``SESSION_LOST``, ``WRONG_SLOT``, ``OUT_OF_ORDER``, ``FORGOTTEN`` and ``ANSWERS_FULL`` leave the
-        command's number unused. After ``ANSWERS_FULL`` its acknowledgements still count.
+        ``SESSION_LOST``, ``WRONG_SLOT``, ``OUT_OF_ORDER`` and ``ANSWERS_FULL`` leave the command's sequence
+        unused. After ``ANSWERS_FULL`` its acknowledgements still count. ``FORGOTTEN`` means that the command
+        was applied and acknowledged.
         """
         (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
          args, body) = command

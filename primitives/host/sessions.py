@@ -19,8 +19,9 @@ Four numbers describe a session:
 - Its *count* is chosen by the client, and rises with each new registration. It tells a retried or delayed
   REGISTER from a new one.
 - Its *number* is the revision of its REGISTER. Commands, keepalives and leases use it.
-- Its *number in a slot* marks the rows that it owns there, such as a lock's holder. At first that is the same
-  number. But rows move between groups unchanged, so they keep the number that the first group gave out.
+- Its *number in a slot* marks the rows that it owns there, such as a lock's holder. Usually that is the same
+  number. But rows move between groups unchanged, so they keep the number that the first group gave out. If
+  that could clash, a session takes the revision of its first command in the slot instead.
 - Its *incarnation* in a slot is the client's name for one run of sequence numbers there
   (``moving/joining.py``).
 

@@ -19,8 +19,9 @@ of either names the old epoch, so every group refuses it (``primitives/host/comm
 
 The trap is a JOIN that finds no row. The target begins an empty one and answers OK, since it cannot tell
 whether the row has expired or never existed. Only the client can: while its lease for the slot holds, the
-row cannot have expired, so no command was applied. Hence an OK counts only within that lease. Once that is
-over, the holds are lost, and unanswered commands fail with ``SessionLost`` instead of being repeated.
+row cannot have expired. So a missing row never existed, and no command was applied. Hence an OK counts only
+within that lease. Once that is over, the holds are lost, and unanswered commands fail with ``SessionLost``
+instead of being repeated.
 
 An idle slot sends no JOIN, and its row expires. If the client uses the slot later, a JOIN with a higher
 incarnation begins a new row, so that the new sequence 1 is not taken for a repetition. None of this affects

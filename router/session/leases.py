@@ -10,7 +10,7 @@ one. With a timeout of 10 s:
      0.6 s   the confirmation arrives: the client counts from 0.0 s. Then the network fails
      5.0 s   *suspended*: the client still holds its locks, and tries other nodes
      9.8 s   *lost*: the client cancels the blocks that hold the locks
-    10.3 s   the leader proposes the session's end. That entry grants the locks to the next waiters
+    10.3 s   the leader proposes the session's end. That entry frees the locks, and a later one grants them
 
 Four rules keep this order:
 

@@ -3,9 +3,9 @@
 A *session* is a client's random id. It registers with each group that it writes to, and gets a *session
 number* and a lease (``leases.py``). Its commands in one slot carry the *sequences* 1, 2, 3 and so on
 (``pipelines.py``). For each slot, the group keeps a *row* of the session: its deduplication table, which also
-stands for all that it holds there. The group applies only the next sequence, and answers a repeated one from
-that table (``primitives/host/commands.py``). So the client may send a command any number of times, through
-any node, as long as its session number and its sequence stay.
+stands for all that it holds there. That is several rows in the store. The group applies only the next
+sequence, and answers a repeated one from that table (``primitives/host/commands.py``). So the client may send
+a command any number of times, through any node, as long as its session number and its sequence stay.
 
     NONE ──▶ REGISTERING ──▶ READY ──▶ LAPSED ──▶ NONE      the lease is lost
                              READY ──▶ LEAVING ─▶ NONE      the client is idle, or closes
@@ -16,8 +16,9 @@ For example, the client sends the sequences 7 and 8, and the leader dies after i
 sends both to the next leader. That one returns the stored answer of 7, and applies 8.
 
 The trap is a lost lease. The rows end with their registration, so under the next session number a repeated
-command would count as new, and could take effect twice. A ``LAPSED`` registration has lost its holds. But it
-repeats each command for which a caller still waits, under the old number, until the group answers:
+command would count as new, and could take effect twice. A ``LAPSED`` registration has lost its holds, and its
+calls that wait for a lock or the like fail at once. But it repeats each other command for which a caller
+still waits, under the old number, until the group answers:
 
 - An ordinary answer: the group still knew the session, and the command has taken effect once.
 - ``SESSION_LOST`` from the log, for a command that was sent only once: that copy had no effect, and there is

@@ -13,8 +13,10 @@ A value gets from the engine to the screen in four steps:
 To add a value to ``quorate status``:
 
 - Declare its key here as ``NotRequired``, because a node of an older release will not send it.
-- Set it in ``Status.describe``.
-- Add a ``Column`` to a table in ``ops/commands/cluster/status.py``: ``_CLUSTER`` shows the top-level keys.
+- Set it in ``Status.describe``. If only the engine knows it, declare it in :class:`Counters`, and set it in
+  ``Engine._measurements``.
+- Add a ``Column`` to a table in ``ops/commands/cluster/status.py``: ``_CLUSTER`` and ``_CLUSTER_ON_DATABASE``
+  show top-level keys, and ``_PROCESS`` those of ``usage`` and ``counts``.
 - Add it to the table of fields in ``docs/cli.md``, and run ``tests/cluster/test_status_types.py``.
 
 The traps:

@@ -18,8 +18,8 @@ No round waits for the disk. A message that promises something waits instead, in
   the leader counts its own copy only after its own sync.
 - Answers to commands wait for no further sync: a committed entry is on a majority of disks. The rows that it
   changes are written up to seconds later (``flushes.py``). After a crash the log rebuilds them.
-- Reads and keepalives wait for a ReadIndex round. On PostgreSQL they wait for a sync as well, because only an
-  append to the journal proves that no standby has taken over.
+- Reads and keepalives wait for a ReadIndex round. On PostgreSQL they also wait for an append to the journal
+  that began after their arrival, because only that proves that no standby has taken over.
 
 For example, a put usually takes three rounds at the leader. The first logs it, sends the appends and requests
 a sync. The second learns that the sync is done. The third gets a follower's reply, commits, applies and

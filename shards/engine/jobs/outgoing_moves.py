@@ -16,7 +16,7 @@ A command takes effect once, wherever the move finds it. Suppose that a client's
 FREEZE, and its answer is lost. The source applies it, and stores the answer in the slot's deduplication
 table. That table moves with the other rows, so the target answers the retry from it. A put that arrives just
 after FREEZE is never logged here. It waits, gets ``WRONG_SLOT`` once the map names the target, and the client
-sends it there under the same number.
+sends it there with the same sequence.
 
 Nothing in this module survives the leadership, and each request may be lost, late or logged twice. So every
 record names its *attempt*, and a later leader's attempts have higher numbers. A new leader that finds no
