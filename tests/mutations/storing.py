@@ -193,7 +193,8 @@ def _applied_index_apart_from_its_data(patch: Patch) -> None:
     rows_at: dict[int, tuple[Applying, Index]] = {}
 
     def apart(self: Applying, batch: Batch, membership: Membership) -> None:
-        self._applier.flush(StateSink(batch, self._group, self._epoch))
+        if self.opened is not None:
+            self.opened.flush(StateSink(batch, self._group, self._epoch))
         _, behind = rows_at.get(id(self), (self, self._flushed))
         batch.applied(self._group, behind, membership)
         self._flushed = behind
