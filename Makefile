@@ -8,7 +8,7 @@
 #   make test-long                    the other tests, and more seeds; takes less than an hour
 #   make test-long PART=releases      only these parts, with commas; docs/testing.md lists them. Takes ARGS, too
 #   make test RECORD=1                also record how long each file takes; the same for test-long
-#   make lint                         ruff and mypy
+#   make lint                         ruff, its check of the format, and mypy; `.venv/bin/ruff format` formats
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
 #   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
@@ -114,6 +114,7 @@ test-fast: $(FAST)/.installed
 
 lint: install-dev
 	$(BIN)/ruff check .
+	$(BIN)/ruff format --check --quiet .
 	$(BIN)/mypy
 	$(BIN)/mypy $(wildcard examples/*.py)
 

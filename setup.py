@@ -63,8 +63,13 @@ TYPE_CHECKS = [
     "--cache-dir=.mypy_cache/core",
     # Here types only guide mypyc; `make lint` reports errors. Without the types of other packages, this takes
     # half as long.
-    "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent", "--no-warn-return-any",
-    "--no-warn-unused-ignores", "--allow-subclassing-any", "--allow-untyped-decorators",
+    "--no-site-packages",
+    "--ignore-missing-imports",
+    "--follow-imports=silent",
+    "--no-warn-return-any",
+    "--no-warn-unused-ignores",
+    "--allow-subclassing-any",
+    "--allow-untyped-decorators",
 ]
 PARTS = 16
 """The C files of the modules are compiled in so many parts: each part reads 7,000 lines of declarations."""
@@ -76,8 +81,11 @@ ONCE = re.compile(
 DIRECT_CALLS = ["-fvisibility=hidden", "-fno-plt"]
 """Without these, each call within the core goes through a table, as if another library could replace it."""
 LAYOUT = [
-    "-freorder-blocks-and-partition", "-freorder-blocks-algorithm=stc", "-freorder-functions",
-    "-finline-small-functions", "-foptimize-sibling-calls",
+    "-freorder-blocks-and-partition",
+    "-freorder-blocks-algorithm=stc",
+    "-freorder-functions",
+    "-finline-small-functions",
+    "-foptimize-sibling-calls",
 ]
 """The part of gcc's -O2 that pays here: it keeps the code that runs together, apart from what handles errors.
 The core is much larger than a CPU's caches."""
@@ -215,8 +223,7 @@ def main() -> None:
     from mypyc.build import mypycify
 
     extensions = mypycify(
-        [*TYPE_CHECKS, *compiled_modules()], group_name=GROUP, multi_file=True,
-        opt_level="1", debug_level="0",
+        [*TYPE_CHECKS, *compiled_modules()], group_name=GROUP, multi_file=True, opt_level="1", debug_level="0"
     )
     setup(packages=packages(), ext_modules=extensions, cmdclass={"build_ext": BuildCore})
 

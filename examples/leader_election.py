@@ -49,8 +49,11 @@ async def as_member(directory: Path, own: str, others: list[str]) -> None:
     if not port.isdigit():
         raise ValueError(f"an address is HOST:PORT, not {own!r}")
     config = quorate.ReplicaConfig(
-        name=node_name(own), data=directory / node_name(own), listen=f"{host}:{int(port) + CLIENT_PORTS}",
-        cluster={node_name(address): address for address in (own, *others)}, groups=1,
+        name=node_name(own),
+        data=directory / node_name(own),
+        listen=f"{host}:{int(port) + CLIENT_PORTS}",
+        cluster={node_name(address): address for address in (own, *others)},
+        groups=1,
     )
     async with quorate.Replica(config) as replica, replica.client(session_timeout=SESSION_S) as client:
         await replica.ready()

@@ -41,8 +41,11 @@ async def each(
 ) -> None:
     """Calls ``do`` for every word from ``tasks`` tasks, and shows the progress."""
     columns = (
-        TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(),
-        TextColumn("{task.fields[rate]}"), TimeElapsedColumn(),
+        TextColumn("{task.description}"),
+        BarColumn(),
+        MofNCompleteColumn(),
+        TextColumn("{task.fields[rate]}"),
+        TimeElapsedColumn(),
     )
     console = Console(stderr=True)
     started = trio.current_time()
@@ -108,6 +111,4 @@ if __name__ == "__main__":
     if not options.file.is_file():
         raise SystemExit(f"{options.file} does not exist: install wamerican, or give another file")
     verify = options.verify or options.only_verify
-    trio.run(
-        main, options.url, options.map, options.file, options.tasks, not options.only_verify, verify
-    )
+    trio.run(main, options.url, options.map, options.file, options.tasks, not options.only_verify, verify)

@@ -35,7 +35,10 @@ if TYPE_CHECKING:
     from quorate.ops.integrations.celery.transport import Transport as Transport
 
 _MODULES: Final = {
-    "Backend": "backend", "Scheduler": "beat", "Transport": "transport", "DatabaseScheduler": "database_beat",
+    "Backend": "backend",
+    "Scheduler": "beat",
+    "Transport": "transport",
+    "DatabaseScheduler": "database_beat",
     **dict.fromkeys(("WaitingTask", "step", "waiting"), "tasks"),
     **dict.fromkeys(("LastRun", "MissedRun", "Periodic", "Timetable"), "timetable"),
 }

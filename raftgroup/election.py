@@ -83,10 +83,17 @@ def ask_prevotes(s: State) -> None:
     term = Term(s.term + 1)
     for voter in sorted(s.voters):
         if voter != s.id:
-            s.messages.append(Message(
-                MessageKind.PRE_VOTE, s.id, voter, term, index=s.log.last, log_term=s.log.last_term,
-                commit=s.commit,
-            ))
+            s.messages.append(
+                Message(
+                    MessageKind.PRE_VOTE,
+                    s.id,
+                    voter,
+                    term,
+                    index=s.log.last,
+                    log_term=s.log.last_term,
+                    commit=s.commit,
+                )
+            )
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:
@@ -106,10 +113,18 @@ def start_election(s: State, *, transfer: bool = False) -> None:
         return
     for voter in sorted(s.voters):
         if voter != s.id:
-            s.messages_after_sync.append(Message(
-                MessageKind.VOTE, s.id, voter, s.term, index=s.log.last, log_term=s.log.last_term,
-                commit=s.commit, context=int(transfer),
-            ))
+            s.messages_after_sync.append(
+                Message(
+                    MessageKind.VOTE,
+                    s.id,
+                    voter,
+                    s.term,
+                    index=s.log.last,
+                    log_term=s.log.last_term,
+                    commit=s.commit,
+                    context=int(transfer),
+                )
+            )
 
 
 def on_pre_vote(s: State, m: Message) -> None:
@@ -119,19 +134,26 @@ def on_pre_vote(s: State, m: Message) -> None:
     if not granted and s.id not in s.voters:
         _tell_removal(s, m)
         return
-    s.messages.append(Message(
-        MessageKind.PRE_VOTE_REPLY, s.id, m.sender, m.term if granted else s.term, reject=not granted,
-    ))
+    s.messages.append(
+        Message(MessageKind.PRE_VOTE_REPLY, s.id, m.sender, m.term if granted else s.term, reject=not granted)
+    )
 
 
 def _tell_removal(s: State, m: Message) -> None:
     """Refuses, and names an entry that is committed. This replica is no voter any more, so it will not stand
     itself. The candidate may not know yet that it can do without it."""
     index = min(s.commit, m.index)
-    s.messages.append(Message(
-        MessageKind.PRE_VOTE_REPLY, s.id, m.sender, Term(max(s.term, m.term - 1)), reject=True, commit=index,
-        log_term=s.log.term(index) or Term(0),
-    ))
+    s.messages.append(
+        Message(
+            MessageKind.PRE_VOTE_REPLY,
+            s.id,
+            m.sender,
+            Term(max(s.term, m.term - 1)),
+            reject=True,
+            commit=index,
+            log_term=s.log.term(index) or Term(0),
+        )
+    )
 
 
 def on_vote(s: State, m: Message) -> None:
@@ -144,9 +166,7 @@ def on_vote(s: State, m: Message) -> None:
         s.vote = m.sender
         s.elapsed = 0
     # After the sync: a voter that crashed before it could vote a second time in this term.
-    s.messages_after_sync.append(Message(
-        MessageKind.VOTE_REPLY, s.id, m.sender, s.term, reject=not granted,
-    ))
+    s.messages_after_sync.append(Message(MessageKind.VOTE_REPLY, s.id, m.sender, s.term, reject=not granted))
 
 
 def _up_to_date(s: State, m: Message) -> bool:
@@ -204,8 +224,8 @@ def on_timeout_now(s: State, m: Message) -> None:
 
 
 def on_applied_all(s: State) -> None:
-    """Starts the election that a leadership transfer asked for, now that all committed entries are applied.
-    """
+    """Starts the election that a leadership transfer asked for, now that all committed entries are
+    applied."""
     transfer_term, s.transfer_term = s.transfer_term, Term(0)
     if transfer_term == s.term and may_campaign(s):
         start_election(s, transfer=True)
@@ -232,9 +252,9 @@ def _answer_stale(s: State, m: Message) -> None:
     """Tells a leader or candidate of an older term about the later one. Otherwise a replica that was cut off
     in a later term could never rejoin, since PreVote keeps it from disturbing the others."""
     if m.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT):
-        s.messages_after_sync.append(Message(
-            MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True,
-        ))
+        s.messages_after_sync.append(
+            Message(MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True)
+        )
     elif m.kind in (MessageKind.PRE_VOTE, MessageKind.VOTE):
         kind = MessageKind.PRE_VOTE_REPLY if m.kind == MessageKind.PRE_VOTE else MessageKind.VOTE_REPLY
         s.messages_after_sync.append(Message(kind, s.id, m.sender, s.term, reject=True))

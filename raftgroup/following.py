@@ -61,10 +61,18 @@ def on_heartbeat(s: State, m: Message) -> None:
         hear_goal(s, m.hint)
     s.quiesce_offer = m.hint if s.config.quiesces else Index(0)
     if not m.reject:
-        send(s, Message(
-            MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, commit=s.commit, context=m.context,
-            hint=m.hint if may_follower_quiesce(s) else Index(0),
-        ))
+        send(
+            s,
+            Message(
+                MessageKind.HEARTBEAT_REPLY,
+                s.id,
+                m.sender,
+                s.term,
+                commit=s.commit,
+                context=m.context,
+                hint=m.hint if may_follower_quiesce(s) else Index(0),
+            ),
+        )
 
 
 def on_snapshot(s: State, m: Message) -> None:
@@ -78,9 +86,9 @@ def on_snapshot(s: State, m: Message) -> None:
 def acknowledge(s: State) -> None:
     """Tells the leader, after the sync, up to where this log is known to match its own."""
     if s.leader != NOBODY:
-        s.messages_after_sync.append(Message(
-            MessageKind.APPEND_REPLY, s.id, s.leader, s.term, index=s.acknowledge, commit=s.commit,
-        ))
+        s.messages_after_sync.append(
+            Message(MessageKind.APPEND_REPLY, s.id, s.leader, s.term, index=s.acknowledge, commit=s.commit)
+        )
     s.acknowledge = Index(0)
 
 
@@ -120,7 +128,16 @@ def _refuse(s: State, m: Message) -> None:
     term = s.log.term(hint)
     if term is None:
         raise InvariantViolation(f"replica {s.id}: its log has no {hint}, at or above commit {s.commit}")
-    s.messages_after_sync.append(Message(
-        MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True, hint=hint,
-        log_term=term, commit=s.commit,
-    ))
+    s.messages_after_sync.append(
+        Message(
+            MessageKind.APPEND_REPLY,
+            s.id,
+            m.sender,
+            s.term,
+            index=m.index,
+            reject=True,
+            hint=hint,
+            log_term=term,
+            commit=s.commit,
+        )
+    )

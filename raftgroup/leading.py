@@ -80,10 +80,19 @@ def send_entries(s: State, p: Progress) -> None:
             s.may_need_snapshot = True
             return
         entries = log.slice(p.next, Index(log.last + 1), config.append_bytes_max)
-        send(s, Message(
-            MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit,
-            entries=entries,
-        ))
+        send(
+            s,
+            Message(
+                MessageKind.APPEND,
+                s.id,
+                p.id,
+                s.term,
+                index=previous,
+                log_term=term,
+                commit=s.commit,
+                entries=entries,
+            ),
+        )
         size = 0
         for entry in entries:
             size += len(entry.data) + ENTRY_BYTES
@@ -204,8 +213,8 @@ def _check_window(s: State, p: Progress) -> None:
 
 
 def _ask_empty(s: State, p: Progress) -> None:
-    """Sends an empty message, upon which the member acknowledges or refuses the entries before the next one.
-    """
+    """Sends an empty message, upon which the member acknowledges or refuses the entries before the next
+    one."""
     previous = Index(p.next - 1)
     term = s.log.term(previous)
     if term is None:  # The entries in flight may be lost, and the log has dropped them.
@@ -213,9 +222,9 @@ def _ask_empty(s: State, p: Progress) -> None:
         s.may_need_snapshot = True
     else:
         p.waiting = p.state == ProgressState.PROBE
-        send(s, Message(
-            MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit,
-        ))
+        send(
+            s, Message(MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit)
+        )
 
 
 def advance_commit(s: State) -> None:
@@ -271,17 +280,30 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
     needs_no_reply = p.active and not context and not p.check_window and p.state == ProgressState.REPLICATE
     last = s.log.last
     may_quiesce = (
-        s.config.quiesces and p.match == last and s.commit == last and s.transferee == NOBODY
+        s.config.quiesces
+        and p.match == last
+        and s.commit == last
+        and s.transferee == NOBODY
         and s.id in s.voters
     )
     if may_quiesce and p.quiesced_at != last and p.offered_at != last:
         p.offered_at = last
         needs_no_reply = False  # The sooner the member quiesces, the sooner the group costs nothing.
     # Behind ``match`` a follower's log may differ from the leader's, whatever is committed.
-    send(s, Message(
-        MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=min(p.match, s.commit), reject=needs_no_reply,
-        hint=last if may_quiesce else Index(0), context=context, clock=s.clock,
-    ))
+    send(
+        s,
+        Message(
+            MessageKind.HEARTBEAT,
+            s.id,
+            p.id,
+            s.term,
+            commit=min(p.match, s.commit),
+            reject=needs_no_reply,
+            hint=last if may_quiesce else Index(0),
+            context=context,
+            clock=s.clock,
+        ),
+    )
 
 
 def tell_commit(s: State) -> None:

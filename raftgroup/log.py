@@ -23,7 +23,14 @@ class Log:
     """
 
     __slots__ = (
-        "_reader", "_tail", "_tail_bytes", "_tail_bytes_max", "keeps_tail", "last", "last_term", "offset",
+        "_reader",
+        "_tail",
+        "_tail_bytes",
+        "_tail_bytes_max",
+        "keeps_tail",
+        "last",
+        "last_term",
+        "offset",
         "unwritten",
     )
 
@@ -95,8 +102,8 @@ class Log:
         self.unwritten = min(self.unwritten, index)
 
     def slice(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
-        """Returns entries from ``low`` on: at least one, else at most ``bytes_max`` bytes. There may be more.
-        """
+        """Returns entries from ``low`` on: at least one, else at most ``bytes_max`` bytes. There may be
+        more."""
         offset = self.offset
         if low < offset:
             entries = self._reader.entries(low, min(high_exclusive, offset), bytes_max)

@@ -44,15 +44,45 @@ class CommonState:
     """The state of a replica in any protocol."""
 
     __slots__ = (
-        "applied", "clock", "commit", "config", "elapsed", "goal", "handed", "id", "leader", "log",
-        "membership", "messages", "messages_after_sync", "random", "reads", "role", "saved_commit",
-        "saved_term", "saved_vote", "term", "term_unsynced", "timeout", "transfer_elapsed", "transferee",
-        "uncommitted_bytes", "vote", "voters",
+        "applied",
+        "clock",
+        "commit",
+        "config",
+        "elapsed",
+        "goal",
+        "handed",
+        "id",
+        "leader",
+        "log",
+        "membership",
+        "messages",
+        "messages_after_sync",
+        "random",
+        "reads",
+        "role",
+        "saved_commit",
+        "saved_term",
+        "saved_vote",
+        "term",
+        "term_unsynced",
+        "timeout",
+        "transfer_elapsed",
+        "transferee",
+        "uncommitted_bytes",
+        "vote",
+        "voters",
     )
 
     def __init__(
-        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-        applied: Index, config: Config, random: Random, unsynced: bool,
+        self,
+        replica_id: ReplicaId,
+        membership: Membership,
+        hard_state: HardState,
+        log: LogReader,
+        applied: Index,
+        config: Config,
+        random: Random,
+        unsynced: bool,
     ) -> None:
         self.id: Final = replica_id
         self.config = config
@@ -120,8 +150,14 @@ def hear_goal(s: CommonState, index: Index) -> None:
 def has_output(s: CommonState) -> bool:
     """Whether there is something to write, send, apply or answer."""
     return bool(
-        s.messages or s.messages_after_sync or s.log.unwritten <= s.log.last or _may_hand_out(s)
-        or s.term != s.saved_term or s.vote != s.saved_vote or s.reads.answered or s.reads.lost
+        s.messages
+        or s.messages_after_sync
+        or s.log.unwritten <= s.log.last
+        or _may_hand_out(s)
+        or s.term != s.saved_term
+        or s.vote != s.saved_vote
+        or s.reads.answered
+        or s.reads.lost
     )
 
 
@@ -137,8 +173,13 @@ def take_output(s: CommonState, entries: Sequence[Entry], commit_trail_max: int)
         hard_state = tuple.__new__(HardState, (s.term, s.vote, s.commit))
     reads = s.reads
     ready = Ready(
-        hard_state, entries, s.messages, s.messages_after_sync, _committed(s) if _may_hand_out(s) else (),
-        reads.answered, reads.lost,
+        hard_state,
+        entries,
+        s.messages,
+        s.messages_after_sync,
+        _committed(s) if _may_hand_out(s) else (),
+        reads.answered,
+        reads.lost,
     )
     # Hand over empty lists too: later messages belong to the next sync.
     s.messages, s.messages_after_sync, reads.answered, reads.lost = [], [], [], []
@@ -409,8 +450,8 @@ class Ordering:
 
     @abstractmethod
     def awaits_snapshot(self, member: ReplicaId) -> bool:
-        """Whether a snapshot is being sent to the member, and it still needs it, as far as this leader knows.
-        """
+        """Whether a snapshot is being sent to the member, and it still needs it, as far as this leader
+        knows."""
 
     @abstractmethod
     def snapshot_installed(self, member: ReplicaId, index: Index) -> None:

@@ -25,8 +25,11 @@ from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
 def may_follower_quiesce(s: State) -> bool:
     """Whether the leader lets this replica quiesce, has logged nothing since, and was not lost."""
     return (
-        s.quiesce_offer > 0 and s.quiesce_offer == s.log.last and s.commit == s.log.last
-        and s.role == Role.FOLLOWER and hears_leader(s)
+        s.quiesce_offer > 0
+        and s.quiesce_offer == s.log.last
+        and s.commit == s.log.last
+        and s.role == Role.FOLLOWER
+        and hears_leader(s)
     )
 
 

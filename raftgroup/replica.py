@@ -89,8 +89,16 @@ class Replica(Ordering):
     __slots__ = ("_state",)
 
     def __init__(
-        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-        applied: Index, config: Config, random: Random, *, unsynced: bool = False,
+        self,
+        replica_id: ReplicaId,
+        membership: Membership,
+        hard_state: HardState,
+        log: LogReader,
+        applied: Index,
+        config: Config,
+        random: Random,
+        *,
+        unsynced: bool = False,
     ) -> None:
         """Starts as a follower from what is stored. ``applied`` may be ahead of the saved commit index.
         ``unsynced``: the stored state may not be durable yet, as after a snapshot, so nothing leaves before
@@ -207,11 +215,16 @@ class Replica(Ordering):
 
     def unneeded_by(self, members: Collection[ReplicaId]) -> Index:
         s = self._state
-        return Index(min(
-            [p.pending or p.match for p in s.peers
-             if p.id in members and (p.pending or p.state != ProgressState.SNAPSHOT)],
-            default=s.log.last,
-        ))
+        return Index(
+            min(
+                [
+                    p.pending or p.match
+                    for p in s.peers
+                    if p.id in members and (p.pending or p.state != ProgressState.SNAPSHOT)
+                ],
+                default=s.log.last,
+            )
+        )
 
     def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
         s = self._state
@@ -264,7 +277,14 @@ class Replica(Ordering):
         s = self._state
         progress = s.progress.values()
         return ReplicaStatus(
-            s.id, s.role, s.term, s.vote, s.leader, commit=s.commit, applied=s.applied, last=s.log.last,
+            s.id,
+            s.role,
+            s.term,
+            s.vote,
+            s.leader,
+            commit=s.commit,
+            applied=s.applied,
+            last=s.log.last,
             match={p.id: p.match for p in progress},
             snapshot_needed=tuple(p.id for p in progress if p.state == ProgressState.SNAPSHOT),
         )

@@ -27,14 +27,38 @@ class State(CommonState):
     """Everything that a Raft replica knows. Only its ``Replica`` refers to it."""
 
     __slots__ = (
-        "acknowledge", "candidacy", "failures", "heartbeat_elapsed", "incoming", "is_ahead", "last_change",
-        "may_need_snapshot", "members_told", "outgoing", "own", "own_first", "peers", "pending_membership",
-        "prevotes", "progress", "quick_prevotes", "quiesce_offer", "transfer_term", "votes",
+        "acknowledge",
+        "candidacy",
+        "failures",
+        "heartbeat_elapsed",
+        "incoming",
+        "is_ahead",
+        "last_change",
+        "may_need_snapshot",
+        "members_told",
+        "outgoing",
+        "own",
+        "own_first",
+        "peers",
+        "pending_membership",
+        "prevotes",
+        "progress",
+        "quick_prevotes",
+        "quiesce_offer",
+        "transfer_term",
+        "votes",
     )
 
     def __init__(
-        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-        applied: Index, config: Config, random: Random, unsynced: bool,
+        self,
+        replica_id: ReplicaId,
+        membership: Membership,
+        hard_state: HardState,
+        log: LogReader,
+        applied: Index,
+        config: Config,
+        random: Random,
+        unsynced: bool,
     ) -> None:
         super().__init__(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced

@@ -100,13 +100,35 @@ class Message:
     ===============  ==========  =========  ========  ====================================================
     """
 
-    __slots__ = ("clock", "commit", "context", "entries", "hint", "index", "kind", "log_term", "receiver",
-                 "reject", "sender", "term")
+    __slots__ = (
+        "clock",
+        "commit",
+        "context",
+        "entries",
+        "hint",
+        "index",
+        "kind",
+        "log_term",
+        "receiver",
+        "reject",
+        "sender",
+        "term",
+    )
 
     def __init__(
-        self, kind: int, sender: ReplicaId, receiver: ReplicaId, term: Term, index: Index = Index(0),
-        log_term: Term = Term(0), commit: Index = Index(0), entries: Sequence[Entry] = (),
-        reject: bool = False, hint: Index = Index(0), context: int = 0, clock: int = 0,
+        self,
+        kind: int,
+        sender: ReplicaId,
+        receiver: ReplicaId,
+        term: Term,
+        index: Index = Index(0),
+        log_term: Term = Term(0),
+        commit: Index = Index(0),
+        entries: Sequence[Entry] = (),
+        reject: bool = False,
+        hint: Index = Index(0),
+        context: int = 0,
+        clock: int = 0,
     ) -> None:
         self.kind: Final = kind
         self.sender: Final = sender
@@ -162,12 +184,24 @@ class Ready:
     """The work that the host must do for a replica, in this order. The replica then counts ``entries`` as
     written, though not synced, and ``committed`` as being applied."""
 
-    __slots__ = ("committed", "entries", "hard_state", "lost_reads", "messages", "messages_after_sync",
-                 "reads")
+    __slots__ = (
+        "committed",
+        "entries",
+        "hard_state",
+        "lost_reads",
+        "messages",
+        "messages_after_sync",
+        "reads",
+    )
 
     def __init__(
-        self, hard_state: HardState | None, entries: Sequence[Entry], messages: list[Message],
-        messages_after_sync: list[Message], committed: Sequence[Entry], reads: Sequence[ReadState],
+        self,
+        hard_state: HardState | None,
+        entries: Sequence[Entry],
+        messages: list[Message],
+        messages_after_sync: list[Message],
+        committed: Sequence[Entry],
+        reads: Sequence[ReadState],
         lost_reads: Sequence[int],
     ) -> None:
         self.hard_state = hard_state

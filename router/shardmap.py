@@ -52,8 +52,14 @@ class ShardMap:
     __slots__ = ("cluster_id", "epochs", "groups", "leaders", "nodes", "owners", "salt", "version")
 
     def __init__(
-        self, version: int, cluster_id: bytes, salt: bytes, nodes: Mapping[NodeId, NodeInfo],
-        groups: Mapping[GroupId, GroupInfo], owners: Iterable[int], epochs: Iterable[int],
+        self,
+        version: int,
+        cluster_id: bytes,
+        salt: bytes,
+        nodes: Mapping[NodeId, NodeInfo],
+        groups: Mapping[GroupId, GroupInfo],
+        owners: Iterable[int],
+        epochs: Iterable[int],
         leaders: Mapping[GroupId, NodeId] | None = None,
     ) -> None:
         self.version: Final = version
@@ -86,15 +92,22 @@ class ShardMap:
         if self.epochs == later.epochs and self.owners == later.owners:
             return frozenset()
         return frozenset(
-            slot for slot in range(SLOTS)
+            slot
+            for slot in range(SLOTS)
             if self.epochs[slot] != later.epochs[slot] or self.owners[slot] != later.owners[slot]
         )
 
     def with_leaders(self, leaders: Mapping[GroupId, NodeId]) -> ShardMap:
         """A copy with other leaders."""
         return ShardMap(
-            self.version, self.cluster_id, self.salt, self.nodes, self.groups, owners=self.owners,
-            epochs=self.epochs, leaders=leaders,
+            self.version,
+            self.cluster_id,
+            self.salt,
+            self.nodes,
+            self.groups,
+            owners=self.owners,
+            epochs=self.epochs,
+            leaders=leaders,
         )
 
     def encode(self) -> bytes:
@@ -132,7 +145,13 @@ class ShardMap:
 
     def _fields(self) -> tuple[object, ...]:
         return (
-            self.version, self.cluster_id, self.salt, self.nodes, self.groups, self.owners, self.epochs,
+            self.version,
+            self.cluster_id,
+            self.salt,
+            self.nodes,
+            self.groups,
+            self.owners,
+            self.epochs,
             self.leaders,
         )
 
@@ -208,4 +227,3 @@ def _numbers(kind: str, data: bytes) -> array[int]:
     if _LITTLE:
         numbers.byteswap()
     return numbers
-

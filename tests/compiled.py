@@ -20,7 +20,9 @@ IS_COMPILED: Final = find_spec("quorate__mypyc") is not None
 _ROOT: Final = Path(__file__).parents[1]
 _OPTIONS: Final = [
     # The checkout comes after the installed packages, and this module checks that.
-    "--override-ini=pythonpath=", "-p", "tests.compiled",
+    "--override-ini=pythonpath=",
+    "-p",
+    "tests.compiled",
 ]
 
 
@@ -44,6 +46,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Keeps the tests that belong to the installation of this process."""
+
     def is_ours(item: pytest.Item) -> bool:
         return (item.get_closest_marker("interpreted") is None) is IS_COMPILED
 
@@ -69,7 +72,8 @@ def pytest_collection_finish() -> None:
     place = Path(codec.__file__).parents[2]
     modules = [(name, getattr(module, "__file__", None)) for name, module in sys.modules.items()]
     foreign = [
-        file for name, file in modules
+        file
+        for name, file in modules
         if file is not None and name.startswith("quorate.") and not Path(file).is_relative_to(place)
     ]
     if foreign or codec.__file__.endswith(".py"):

@@ -17,8 +17,16 @@ import pytest
 QUICK: Final = "quick"
 """The part that ``make test`` runs."""
 LONG: Final = (
-    "releases", "planted-bugs", "kubernetes", "faults", "laboratory", "scenarios", "seeds", "languages",
-    "gate", "pythons",
+    "releases",
+    "planted-bugs",
+    "kubernetes",
+    "faults",
+    "laboratory",
+    "scenarios",
+    "seeds",
+    "languages",
+    "gate",
+    "pythons",
 )
 """The parts that ``make test-long`` runs; docs/testing.md says what each has."""
 DURATIONS: Final = Path(__file__).with_name("durations.json")
@@ -98,7 +106,8 @@ class _Recorder:
         recorded, command = json.loads(DURATIONS.read_text()), _command(session.config)
         found = recorded[command] | {file: round(seconds) for file, seconds in self._seconds.items()}
         recorded[command] = {
-            file: seconds for file, seconds in sorted(found.items())
+            file: seconds
+            for file, seconds in sorted(found.items())
             if seconds > 1 and (session.config.rootpath / file).is_file()
         }
         DURATIONS.write_text(json.dumps(recorded, indent=1) + "\n")

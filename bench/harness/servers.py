@@ -28,7 +28,9 @@ class Servers:
     """The processes of one cluster. Their output goes to ``NAME.log`` beside their data."""
 
     def __init__(
-        self, directory: Path, leads: Callable[[str], bool] = lambda address: False,
+        self,
+        directory: Path,
+        leads: Callable[[str], bool] = lambda address: False,
         stop_seconds: float = STOP_SECONDS,
     ) -> None:
         """``leads``: whether the server at an address leads. It may raise OSError."""
@@ -184,8 +186,13 @@ def said(command: Sequence[str]) -> str:
     """The output of a program. Empty if it cannot run."""
     try:
         done = subprocess.run(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-            timeout=30, check=False,
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=30,
+            check=False,
         )
     except (OSError, subprocess.TimeoutExpired):
         return ""

@@ -129,8 +129,12 @@ class Reading:
         """Sums up the backup. Call it after all steps."""
         groups = self._groups.values()
         return Summary(
-            self._reader.path, self._about["cluster"], self._about["time"], len(groups) - 1,
-            entries=sum(one.entries for one in groups), size=sum(one.size for one in groups),
+            self._reader.path,
+            self._about["cluster"],
+            self._about["time"],
+            len(groups) - 1,
+            entries=sum(one.entries for one in groups),
+            size=sum(one.size for one in groups),
         )
 
 

@@ -116,8 +116,14 @@ class Schedule:
     async def _save(self) -> None:
         last: Backup | None = self._node.settings.get(Setting.BACKUP)
         outcome: Backup = {
-            "node": self._name, "began": time.time(), "ended": None, "path": None, "bytes": None,
-            "written": None, "error": None, "saved": last.get("saved") if last else None,
+            "node": self._name,
+            "began": time.time(),
+            "ended": None,
+            "path": None,
+            "bytes": None,
+            "written": None,
+            "error": None,
+            "saved": last.get("saved") if last else None,
         }
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
             return  # Perhaps another node leads by now.
@@ -171,9 +177,20 @@ class Schedule:
             return {}, f"cannot create {self._plan.directory}: {(error.strerror or str(error)).lower()}"
         lower = shutil.which("nice")
         command = [
-            *([] if lower is None else [lower, "-n", "10"]), sys.executable, "-P", "-c", _CHILD,
-            "snapshot", "save", str(self._plan.directory), "--keep", str(self._plan.keep),
-            "--url", self._url, "-w", "json",
+            *([] if lower is None else [lower, "-n", "10"]),
+            sys.executable,
+            "-P",
+            "-c",
+            _CHILD,
+            "snapshot",
+            "save",
+            str(self._plan.directory),
+            "--keep",
+            str(self._plan.keep),
+            "--url",
+            self._url,
+            "-w",
+            "json",
         ]
         for flag, file in (("ca", self._tls.ca), ("cert", self._tls.cert), ("key", self._tls.key)):
             if file is not None:

@@ -21,8 +21,19 @@ from quorate.primitives.registry import TYPES
 
 _HELP: Final = ("--help", "-h")
 GLOBAL_OPTIONS: Final = (
-    "-w", "--write", "--url", "--context", "--tls-ca", "--tls-cert", "--tls-key", "--token-file", "--timeout",
-    "--wait", "--together", "--read", "--log-level",
+    "-w",
+    "--write",
+    "--url",
+    "--context",
+    "--tls-ca",
+    "--tls-cert",
+    "--tls-key",
+    "--token-file",
+    "--timeout",
+    "--wait",
+    "--together",
+    "--read",
+    "--log-level",
 )
 """Options that several commands have, and that may stand before the subcommand. All take a value."""
 
@@ -71,7 +82,8 @@ _TOOLS: Final = {
     "simulate": ("simulate:simulate", "Run simulated clusters under random, repeatable faults."),
     "bench": ("bench:app", "Measure Quorate and other systems, and compare the results."),
     "support-bundle": (
-        "support_bundle:support_bundle", "Collect what a report to the developers needs, in one archive."
+        "support_bundle:support_bundle",
+        "Collect what a report to the developers needs, in one archive.",
     ),
     "version": ("version:show_version", "Print the version, and whether the core is compiled."),
 }

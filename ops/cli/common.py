@@ -185,8 +185,12 @@ async def connected(common: CommonOptions, *, tells: bool = True, **options: Any
     with reported_as(UsageError, ImportError, ValueError):
         where = parse_url(common.address)
         connection = attach(
-            where.addresses, namespace=where.namespace, tell=_tell if tells else None,
-            tracing=tracing, **common.identity(), **options,
+            where.addresses,
+            namespace=where.namespace,
+            tell=_tell if tells else None,
+            tracing=tracing,
+            **common.identity(),
+            **options,
         )
     try:
         async with connection as client:
@@ -321,7 +325,9 @@ async def waiting(common: CommonOptions) -> AsyncIterator[Client]:
 
 
 async def cancel_when_ended(
-    scope: trio.CancelScope, ended: list[int], *signals: signal.Signals,
+    scope: trio.CancelScope,
+    ended: list[int],
+    *signals: signal.Signals,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Cancels ``scope`` at a signal in ``ENDING`` or ``signals``, and appends its number to ``ended``."""

@@ -52,9 +52,15 @@ class Parameter:
     type has an option for each field."""
 
     def __init__(
-        self, *, name: str | Sequence[str] | None = None, read: Callable[[str], Any] | None = None,
-        metavar: str | None = None, value: str | None = None, group: Group | None = None,
-        show_default: Callable[[Any], str] | bool | None = None, repeats: bool | None = None,
+        self,
+        *,
+        name: str | Sequence[str] | None = None,
+        read: Callable[[str], Any] | None = None,
+        metavar: str | None = None,
+        value: str | None = None,
+        group: Group | None = None,
+        show_default: Callable[[Any], str] | bool | None = None,
+        repeats: bool | None = None,
         offers: str | None = None,
     ) -> None:
         self.name: Final = name
@@ -116,8 +122,10 @@ class Argument:
         plain = f"--{declared.name.strip('_').replace('_', '-')}"
         self.names: Final = (plain,) if name is None else (name,) if isinstance(name, str) else tuple(name)
         self.metavar: Final[str] = (
-            setting("metavar") or (not self.positional and (setting("value") or "|".join(self.choices)))
-            or _METAVARS.get(hint) or declared.name.strip("_").upper().replace("_", "-")
+            setting("metavar")
+            or (not self.positional and (setting("value") or "|".join(self.choices)))
+            or _METAVARS.get(hint)
+            or declared.name.strip("_").upper().replace("_", "-")
         )
 
     @property

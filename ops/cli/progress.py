@@ -29,7 +29,10 @@ class Progress:
         if sys.stderr.isatty():
             remaining = (TimeRemainingColumn(),) if guesses else ()
             columns = (
-                TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), *remaining,
+                TextColumn("{task.description}"),
+                BarColumn(),
+                MofNCompleteColumn(),
+                *remaining,
                 TextColumn("{task.fields[more]}"),
             )
             self._bar = Bar(*columns, console=self._console, transient=True)

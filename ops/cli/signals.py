@@ -12,7 +12,12 @@ from typing import Any, Final
 import trio
 
 ENDING: Final = (
-    signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGALRM, signal.SIGUSR1, signal.SIGUSR2,
+    signal.SIGTERM,
+    signal.SIGHUP,
+    signal.SIGQUIT,
+    signal.SIGALRM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
 )
 """Signals that end a program by default. INT is not among them, because Python handles it."""
 

@@ -44,7 +44,11 @@ class TextTable:
     numbers; later pages can only widen them. A table with ``room`` folds its cells to that width."""
 
     def __init__(
-        self, titles: Sequence[str], write: Callable[[str], object], *, header: bool = True,
+        self,
+        titles: Sequence[str],
+        write: Callable[[str], object],
+        *,
+        header: bool = True,
         room: int | None = None,
     ) -> None:
         self._titles: Final = titles

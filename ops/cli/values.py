@@ -114,7 +114,10 @@ def _parsed(text: str, source: str | None) -> Any:
 
     try:
         value = json.loads(
-            text, parse_constant=_refuse_constant, parse_float=number, parse_int=number,
+            text,
+            parse_constant=_refuse_constant,
+            parse_float=number,
+            parse_int=number,
             object_pairs_hook=members,
         )
     except json.JSONDecodeError as error:

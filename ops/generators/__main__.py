@@ -10,7 +10,13 @@ from quorate.ops.generators.java import FOLDER as JAVA_FOLDER
 from quorate.ops.generators.model import Unsupported
 
 GENERATORS: Final = (
-    "openers", "blocking", "grpc_schema", "api_page", "types_page", "commands_page", "operations_page",
+    "openers",
+    "blocking",
+    "grpc_schema",
+    "api_page",
+    "types_page",
+    "commands_page",
+    "operations_page",
 )
 """Each is imported only when its turn comes, because it may import what an earlier one has just written."""
 

@@ -114,10 +114,7 @@ def call(name: str, function: Callable[..., Any]) -> str:
     if overloads and "Never" in str(overloads[0]):  # The first is for handles without `type=`.
         shown = overloads[1].replace(parameters=list(shown.parameters.values()))
     parameters = [
-        one.replace(
-            annotation=Bare(one.annotation),
-            default=default(one.default),
-        )
+        one.replace(annotation=Bare(one.annotation), default=default(one.default))
         for one in shown.parameters.values()
         if one.name not in ("self", "cls")
     ]
@@ -151,7 +148,8 @@ class Member(NamedTuple):
 def members(kind: type) -> tuple[Member, ...]:
     """The members that users see."""
     return tuple(
-        found for found in everything(kind)
+        found
+        for found in everything(kind)
         if found.text and not found.name.startswith("_") and not is_private(found.text)
     )
 
@@ -160,7 +158,8 @@ def everything(kind: type) -> Iterator[Member]:
     """All members, also internal ones."""
     classes = {
         parameter.__name__: argument.__name__
-        for base in getattr(kind, "__orig_bases__", ()) if (origin := get_origin(base)) is not None
+        for base in getattr(kind, "__orig_bases__", ())
+        if (origin := get_origin(base)) is not None
         for parameter, argument in zip(getattr(origin, "__parameters__", ()), get_args(base), strict=False)
     }
     for base in kind.__mro__:
@@ -270,11 +269,13 @@ class Page:
         self._write(
             "## Errors",
             "All derive from `QuorateError`, whose attribute `retry` says whether the call may be repeated.",
-            "| `retry` | |\n|---|---|\n" + "\n".join(
-                f'| `quorate.Retry.{declaration.partition(" ")[0]}` | {markdown(text)} |'
+            "| `retry` | |\n|---|---|\n"
+            + "\n".join(
+                f"| `quorate.Retry.{declaration.partition(' ')[0]}` | {markdown(text)} |"
                 for declaration, text in fields(quorate.Retry)
             ),
-            "| error | `retry` | |\n|---|---|---|\n" + "\n".join(
+            "| error | `retry` | |\n|---|---|---|\n"
+            + "\n".join(
                 f"| `{name}` | {getattr(quorate, name).retry} | {row(getattr(quorate, name).__doc__)} |"
                 for name in names
             ),
@@ -317,7 +318,8 @@ def blocking_names() -> list[str]:
     functions = [name for name, thing in things.items() if inspect.isfunction(thing)]
     classes = [name for name, thing in things.items() if inspect.isclass(thing)]
     return functions + [
-        name for name in classes
+        name
+        for name in classes
         if {member.name for member in members(things[name])} - shared_members(things[name])
     ]
 

@@ -55,9 +55,14 @@ def files() -> dict[Path, str]:
 
 def is_async(kind: object) -> bool:
     """Whether a class has public methods that wait, so that it needs a blocking twin."""
-    return isinstance(kind, type) and is_ours(kind) and any(
-        one.is_async and (not one.name.startswith("_") or one.name == "__anext__")
-        for base in lineage(kind) for one in base.methods
+    return (
+        isinstance(kind, type)
+        and is_ours(kind)
+        and any(
+            one.is_async and (not one.name.startswith("_") or one.name == "__anext__")
+            for base in lineage(kind)
+            for one in base.methods
+        )
     )
 
 
@@ -87,8 +92,12 @@ class Writer:
         for _, modules in groupby(sorted(sorted(by_module), key=_section), key=_section):
             lines += [*(import_line(module, by_module[module]) for module in modules), ""]
         names = sorted({*self.classes, *self._by_hand} - _HIDDEN)
-        listed = textwrap.fill(", ".join(f'"{name}"' for name in names), WIDTH - 4, initial_indent="    ",
-                               subsequent_indent="    ")
+        listed = textwrap.fill(
+            ", ".join(f'"{name}"' for name in names),
+            WIDTH - 4,
+            initial_indent="    ",
+            subsequent_indent="    ",
+        )
         everything = f"__all__ = [\n{listed},\n]\n"
         return "\n".join([HEAD, *lines, everything, "", "\n\n".join([*self.classes.values(), TAIL])])
 
@@ -292,18 +301,26 @@ def _element(node: ast.expr | None, container: str) -> ast.expr | None:
 
 _WORDS: Final = (
     # Nothing can interrupt the block of a thread.
-    (r"the block is cancelled and SessionLost raised",
-     "``grant.lost`` is true then, and leaving the block raises SessionLost"),
+    (
+        r"the block is cancelled and SessionLost raised",
+        "``grant.lost`` is true then, and leaving the block raises SessionLost",
+    ),
     (r"The block is cancelled if", "``term.lost`` becomes true if"),
     (r"which raises SessionLost, or if", "and leaving the block raises SessionLost, or if"),
     (r" In a cancelled block that may take up to a second.", ""),
     (r" Wrap it in ``contextlib.aclosing`` if you leave the loop early.", ""),
     # Everything else is the same, without an event loop.
-    (r"\ban ``async with``", "a ``with``"), (r"\basync (with|for)\b", r"\1"), (r"\bawait ", ""),
-    (r"\basync def\b", "def"), (r"import asyncio, quorate", "import quorate.blocking"),
-    (r"quorate\.connect", "quorate.blocking.connect"), (r"asyncio\.run\((\w+)\(\)\).*", r"\1()"),
-    (r"\btasks of (one|its) event loop\b", "threads"), (r":class:`~[\w.]+\.(\w+)`", r":class:`\1`"),
-    (r"\b(a|one|the) task\b", r"\1 thread"), (r"\btasks\b", "threads"),
+    (r"\ban ``async with``", "a ``with``"),
+    (r"\basync (with|for)\b", r"\1"),
+    (r"\bawait ", ""),
+    (r"\basync def\b", "def"),
+    (r"import asyncio, quorate", "import quorate.blocking"),
+    (r"quorate\.connect", "quorate.blocking.connect"),
+    (r"asyncio\.run\((\w+)\(\)\).*", r"\1()"),
+    (r"\btasks of (one|its) event loop\b", "threads"),
+    (r":class:`~[\w.]+\.(\w+)`", r":class:`\1`"),
+    (r"\b(a|one|the) task\b", r"\1 thread"),
+    (r"\btasks\b", "threads"),
 )
 _TASK_WORDS: Final = 2
 """The last of them are about an event loop's tasks."""

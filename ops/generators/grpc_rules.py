@@ -18,28 +18,98 @@ LEFT_OUT: Final = {
 }
 """Methods that the API lacks, and why."""
 OF_CLIENT: Final = ("reach", "exists", "primitives", "namespaces", "delete_namespace", "transact", "locks")
-DROPPED: Final = frozenset({
-    "default", "reentrant", "buffer_bytes", "take.retry_in", "try_take.retry_in", "take_many.retry_in",
-    "__init__.type", "__init__.message_type", "__init__.reply_type",
-})
+DROPPED: Final = frozenset(
+    {
+        "default",
+        "reentrant",
+        "buffer_bytes",
+        "take.retry_in",
+        "try_take.retry_in",
+        "take_many.retry_in",
+        "__init__.type",
+        "__init__.message_type",
+        "__init__.reply_type",
+    }
+)
 """Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
-RESERVED: Final = frozenset({
-    "target", "ctx", "options", "h", "s", "w", "abstract", "boolean", "byte", "case", "catch", "chan", "char",
-    "const", "defer", "do", "double", "enum", "extends", "final", "float", "func", "go", "goto", "int",
-    "interface", "long", "map", "native", "package", "private", "protected", "public", "range", "select",
-    "short", "static", "struct", "super", "switch", "this", "throw", "transient", "var", "void", "volatile",
-})
+RESERVED: Final = frozenset(
+    {
+        "target",
+        "ctx",
+        "options",
+        "h",
+        "s",
+        "w",
+        "abstract",
+        "boolean",
+        "byte",
+        "case",
+        "catch",
+        "chan",
+        "char",
+        "const",
+        "defer",
+        "do",
+        "double",
+        "enum",
+        "extends",
+        "final",
+        "float",
+        "func",
+        "go",
+        "goto",
+        "int",
+        "interface",
+        "long",
+        "map",
+        "native",
+        "package",
+        "private",
+        "protected",
+        "public",
+        "range",
+        "select",
+        "short",
+        "static",
+        "struct",
+        "super",
+        "switch",
+        "this",
+        "throw",
+        "transient",
+        "var",
+        "void",
+        "volatile",
+    }
+)
 """Names that no argument can have."""
-SPLITS: Final = frozenset({
-    "get_many", "put_many", "add_many", "add_all", "discard_all", "extend", "append_many", "offer_many",
-    "submit_many", "complete_many",
-})
+SPLITS: Final = frozenset(
+    {
+        "get_many",
+        "put_many",
+        "add_many",
+        "add_all",
+        "discard_all",
+        "extend",
+        "append_many",
+        "offer_many",
+        "submit_many",
+        "complete_many",
+    }
+)
 """Methods whose list may be divided, since they are not atomic anyway."""
 
 COMPARES: Final = {
-    "Map.compare_and_set": "get", "Map.remove": "get", "SortedMap.compare_and_set": "get",
-    "SortedMap.remove": "get", "Value.compare_and_set": "get", "Kv.transact": "get", "List.index": "slice",
-    "List.remove": "slice", "Multimap.contains": "values", "Multimap.remove": "values",
+    "Map.compare_and_set": "get",
+    "Map.remove": "get",
+    "SortedMap.compare_and_set": "get",
+    "SortedMap.remove": "get",
+    "Value.compare_and_set": "get",
+    "Kv.transact": "get",
+    "List.index": "slice",
+    "List.remove": "slice",
+    "Multimap.contains": "values",
+    "Multimap.remove": "values",
 }
 """Methods that look for a value, each with the method that reads the candidates. The service compares bytes,
 and only a client knows that other bytes are the same value of its type. So it looks for these itself."""
@@ -51,22 +121,46 @@ BY_BYTES: Final = ("Multimap",)
 VALUE_TYPES: Final = "[VMR]"
 """A pattern for the type variables of values. The API has one type for all values."""
 NAMES: Final = {
-    "bool": "bool", "int": "int", "str": "str", "bytes": "bytes", "float": "seconds", "Key": "key",
-    "Value": "value", "codec.Value": "value", "Any": "value", "Position": "position", "str | bytes": "key",
-    "Numbered | int": "int", "Candidate | int": "int", "type | str": "str", "KvLease": "int",
-    "AnyStep": "KvStep", "range": "IdRange",
+    "bool": "bool",
+    "int": "int",
+    "str": "str",
+    "bytes": "bytes",
+    "float": "seconds",
+    "Key": "key",
+    "Value": "value",
+    "codec.Value": "value",
+    "Any": "value",
+    "Position": "position",
+    "str | bytes": "key",
+    "Numbered | int": "int",
+    "Candidate | int": "int",
+    "type | str": "str",
+    "KvLease": "int",
+    "AnyStep": "KvStep",
+    "range": "IdRange",
 }
 """Python's types, and those of the API. A `KvLease` may outlast the session, so it goes by its number."""
 RETYPED: Final = {
-    "Member.id": "Key", "Reply.id": "Key", "KeyRange.start": "Key | None", "KeyRange.end": "Key | None",
-    "Check.relation": "str", "Page.position": "Position | None",
-    "TransactionResult.results": "list[KvStepResult]", "EtcdResult.results": "list[EtcdStepResult]",
-    "EtcdOutcome.results": "list[EtcdStepResult]", "EtcdTransaction.then": "list[EtcdStep]",
-    "EtcdTransaction.otherwise": "list[EtcdStep]", "Etcd.transact.then": "list[EtcdStep]",
-    "Etcd.transact.otherwise": "list[EtcdStep]", "CounterMap.add_many.counts": "Mapping[Key, int]",
-    "Membership.acknowledge.message": "int", "Client.transact.steps": "Call",
-    "Client.transact.result": "list[Result]", "Map.put_many.items": "Mapping[Key, Value]",
-    "Map.wait_for_change.revisions": "Mapping[Key, int]", "SortedMap.put_many.items": "Mapping[Key, Value]",
+    "Member.id": "Key",
+    "Reply.id": "Key",
+    "KeyRange.start": "Key | None",
+    "KeyRange.end": "Key | None",
+    "Check.relation": "str",
+    "Page.position": "Position | None",
+    "TransactionResult.results": "list[KvStepResult]",
+    "EtcdResult.results": "list[EtcdStepResult]",
+    "EtcdOutcome.results": "list[EtcdStepResult]",
+    "EtcdTransaction.then": "list[EtcdStep]",
+    "EtcdTransaction.otherwise": "list[EtcdStep]",
+    "Etcd.transact.then": "list[EtcdStep]",
+    "Etcd.transact.otherwise": "list[EtcdStep]",
+    "CounterMap.add_many.counts": "Mapping[Key, int]",
+    "Membership.acknowledge.message": "int",
+    "Client.transact.steps": "Call",
+    "Client.transact.result": "list[Result]",
+    "Map.put_many.items": "Mapping[Key, Value]",
+    "Map.wait_for_change.revisions": "Mapping[Key, int]",
+    "SortedMap.put_many.items": "Mapping[Key, Value]",
     "SortedMap.wait_for_change.revisions": "Mapping[Key, int]",
 }
 """Fields, arguments and results whose annotations say too little, or more than the API needs."""
@@ -74,16 +168,30 @@ UNIONS: Final = {
     "KvStep": {"put": "Put", "remove": "Remove", "get": "Get"},
     "KvStepResult": {"removed": "bool", "entry": "KvEntry", "page": "KvPage"},
     "EtcdStep": {
-        "put": "EtcdPut", "delete": "EtcdDelete", "range": "EtcdRange", "transaction": "EtcdTransaction",
+        "put": "EtcdPut",
+        "delete": "EtcdDelete",
+        "range": "EtcdRange",
+        "transaction": "EtcdTransaction",
     },
     "EtcdStepResult": {
-        "previous": "EtcdEntry", "deleted": "EtcdDeleted", "page": "EtcdPage", "outcome": "EtcdOutcome",
+        "previous": "EtcdEntry",
+        "deleted": "EtcdDeleted",
+        "page": "EtcdPage",
+        "outcome": "EtcdOutcome",
     },
 }
 EVENTS: Final = {
-    "CounterMap": ("Key", "int"), "Election": ("", "Leadership"), "Etcd": ("bytes", "EtcdEntry"),
-    "Group": ("Key", "Member"), "List": ("int", "Value"), "Log": ("int", "Value"), "Queue": ("int", "Value"),
-    "Set": ("Key", ""), "SortedSet": ("Key", ""), "Tree": ("str", "Value"), "Value": ("", "Value"),
+    "CounterMap": ("Key", "int"),
+    "Election": ("", "Leadership"),
+    "Etcd": ("bytes", "EtcdEntry"),
+    "Group": ("Key", "Member"),
+    "List": ("int", "Value"),
+    "Log": ("int", "Value"),
+    "Queue": ("int", "Value"),
+    "Set": ("Key", ""),
+    "SortedSet": ("Key", ""),
+    "Tree": ("str", "Value"),
+    "Value": ("", "Value"),
     "WorkQueue": ("int", "Value"),
 }
 """The types of the keys and values of events, where they are not those of a map."""
@@ -117,7 +225,10 @@ DOCS: Final = {
 }
 """Comments in place of docstrings that describe Python."""
 ERRORS: Final = {
-    "InvalidArgument": "", "NotFound": "", "Cancelled": "", "Failed": "",
+    "InvalidArgument": "",
+    "NotFound": "",
+    "Cancelled": "",
+    "Failed": "",
     "Unauthenticated": "PermissionDenied",
 }
 """Kinds of errors for which Python has built-in exceptions, or none."""
@@ -144,77 +255,162 @@ SESSION: Final = Field("session", "str", doc="From SessionService.Open. Calls th
 UNTIL: Final = "The program may rely on it until its own clock shows this time, in microseconds."
 MESSAGES: Final = (
     Message("ClientTarget", "target", [SESSION], "The session of a call."),
-    Message("HeldTarget", "target", [
-        SESSION, Field("held", "int", doc="The field `held` of the grant."),
-    ], "Something that the session holds."),
-    Message("ReadLevel", "union", [
-        Field("linearizable", "bool", "optional", doc="It includes every write that was complete before."),
-        Field("sequential", "bool", "optional", doc="It includes everything that this session has seen."),
-        Field("causal", "position", "optional", doc="It includes everything up to this position."),
-        Field("stale", "seconds", "optional", doc="It is at most this old."),
-    ], "How fresh the answer to a read must be. The default is linearizable."),
-    Message("IdRange", "record", [
-        Field("start", "int", doc="The first id."), Field("stop", "int", doc="One more than the last id."),
-    ], "Consecutive ids."),
-    Message("Error", "session", [
-        Field("kind", "str", doc="Such as `SessionLost`."),
-        Field("message", "str", doc="What went wrong, and what to do."),
-        Field("retry", "str", doc=(
-            "`safe`: the call took no effect, and may be repeated. `ambiguous`: it may have taken effect. "
-            "`never`: the same call cannot succeed."
-        )),
-        Field("index", "int", doc=(
-            "NotApplied: the step that failed, from 0. QueueFull: how many values were added. EntriesMissed: "
-            "the first index that is left."
-        )),
-        Field("cause", "Error", "optional", doc="NotApplied: the error of that step, if it has one."),
-    ], "Why a call failed. The trailer `quorate-error-bin` carries it."),
-    Message("Call", "session", [
-        Field("id", "int", doc="In a batch: differs from those of all other calls under way on the stream."),
-        Field("method", "str", doc=(
-            "Such as `/quorate.v1.MapService/Put`. In a batch, an empty one gives up the call with this id."
-        )),
-        Field("request", "bytes", doc="The method's request. Its target needs no session."),
-    ], "A call in a batch, or a step of a transaction. Listings and watches can be neither."),
-    Message("Result", "session", [
-        Field("id", "int", doc="In a batch: that of the call."),
-        Field("response", "bytes", doc="The method's response, unless there is an error."),
-        Field("error", "Error", "optional"),
-    ], "The outcome of a Call."),
-    Message("SessionServiceOpenRequest", "session", [
-        Field("clock", "int", doc="The program's monotonic clock before it sends this, in microseconds."),
-        Field("held", "int", "list", doc=(
-            "The grants that the program still relies on. One that is missing for a timeout is released."
-        )),
-        Field("close", "bool", doc="Ends the session, and releases all that it holds at once."),
-        Field("timeout", "seconds", "optional", doc="In the first ping: 0.5 to 3600. The default is 10."),
-        Field("namespace", "str", "optional", doc="In the first ping: the default of all targets."),
-        Field("name", "str", "optional", doc="In the first ping: the name that operators see."),
-    ], "A ping. Send one every second, and at least ten in each timeout."),
-    Message("SessionServiceOpenResponse", "session", [
-        Field("session", "str", doc="The session's id, for the targets of calls."),
-        Field("clock", "int", doc="That of the latest ping."),
-        Field("until", "int", doc=f"The session. {UNTIL}"),
-        Field("held", "int", "list", doc="The grants that this message is about."),
-        Field("held_until", "int", "list", doc=f"For each of them: {UNTIL} 0: it is lost."),
-        Field("state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."),
-    ], "A promise. One answers each ping, and one comes unasked when a grant is lost."),
-    Message("SessionServiceBatchRequest", "session", [
-        Field("session", "str", doc="In the first message."), Field("calls", "Call", "list"),
-    ], "Calls to begin or to give up."),
+    Message(
+        "HeldTarget",
+        "target",
+        [SESSION, Field("held", "int", doc="The field `held` of the grant.")],
+        "Something that the session holds.",
+    ),
+    Message(
+        "ReadLevel",
+        "union",
+        [
+            Field(
+                "linearizable", "bool", "optional", doc="It includes every write that was complete before."
+            ),
+            Field("sequential", "bool", "optional", doc="It includes everything that this session has seen."),
+            Field("causal", "position", "optional", doc="It includes everything up to this position."),
+            Field("stale", "seconds", "optional", doc="It is at most this old."),
+        ],
+        "How fresh the answer to a read must be. The default is linearizable.",
+    ),
+    Message(
+        "IdRange",
+        "record",
+        [Field("start", "int", doc="The first id."), Field("stop", "int", doc="One more than the last id.")],
+        "Consecutive ids.",
+    ),
+    Message(
+        "Error",
+        "session",
+        [
+            Field("kind", "str", doc="Such as `SessionLost`."),
+            Field("message", "str", doc="What went wrong, and what to do."),
+            Field(
+                "retry",
+                "str",
+                doc=(
+                    "`safe`: the call took no effect, and may be repeated. `ambiguous`: it may have "
+                    "taken effect. "
+                    "`never`: the same call cannot succeed."
+                ),
+            ),
+            Field(
+                "index",
+                "int",
+                doc=(
+                    "NotApplied: the step that failed, from 0. QueueFull: how many values were "
+                    "added. EntriesMissed: "
+                    "the first index that is left."
+                ),
+            ),
+            Field("cause", "Error", "optional", doc="NotApplied: the error of that step, if it has one."),
+        ],
+        "Why a call failed. The trailer `quorate-error-bin` carries it.",
+    ),
+    Message(
+        "Call",
+        "session",
+        [
+            Field(
+                "id", "int", doc="In a batch: differs from those of all other calls under way on the stream."
+            ),
+            Field(
+                "method",
+                "str",
+                doc=(
+                    "Such as `/quorate.v1.MapService/Put`. In a batch, an empty one gives up the "
+                    "call with this id."
+                ),
+            ),
+            Field("request", "bytes", doc="The method's request. Its target needs no session."),
+        ],
+        "A call in a batch, or a step of a transaction. Listings and watches can be neither.",
+    ),
+    Message(
+        "Result",
+        "session",
+        [
+            Field("id", "int", doc="In a batch: that of the call."),
+            Field("response", "bytes", doc="The method's response, unless there is an error."),
+            Field("error", "Error", "optional"),
+        ],
+        "The outcome of a Call.",
+    ),
+    Message(
+        "SessionServiceOpenRequest",
+        "session",
+        [
+            Field("clock", "int", doc="The program's monotonic clock before it sends this, in microseconds."),
+            Field(
+                "held",
+                "int",
+                "list",
+                doc=(
+                    "The grants that the program still relies on. One that is missing for a timeout "
+                    "is released."
+                ),
+            ),
+            Field("close", "bool", doc="Ends the session, and releases all that it holds at once."),
+            Field("timeout", "seconds", "optional", doc="In the first ping: 0.5 to 3600. The default is 10."),
+            Field("namespace", "str", "optional", doc="In the first ping: the default of all targets."),
+            Field("name", "str", "optional", doc="In the first ping: the name that operators see."),
+        ],
+        "A ping. Send one every second, and at least ten in each timeout.",
+    ),
+    Message(
+        "SessionServiceOpenResponse",
+        "session",
+        [
+            Field("session", "str", doc="The session's id, for the targets of calls."),
+            Field("clock", "int", doc="That of the latest ping."),
+            Field("until", "int", doc=f"The session. {UNTIL}"),
+            Field("held", "int", "list", doc="The grants that this message is about."),
+            Field("held_until", "int", "list", doc=f"For each of them: {UNTIL} 0: it is lost."),
+            Field(
+                "state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."
+            ),
+        ],
+        "A promise. One answers each ping, and one comes unasked when a grant is lost.",
+    ),
+    Message(
+        "SessionServiceBatchRequest",
+        "session",
+        [Field("session", "str", doc="In the first message."), Field("calls", "Call", "list")],
+        "Calls to begin or to give up.",
+    ),
     Message("SessionServiceBatchResponse", "session", [Field("results", "Result", "list")], "Ended calls."),
 )
-SESSIONS: Final = Service("Session", "", [
-    Method("open", "session", "SessionServiceOpenRequest", "SessionServiceOpenResponse", doc=(
-        "Opens a session, and keeps it for as long as pings arrive. It ends with `close`, or a timeout after "
-        "the last ping. A broken stream releases nothing before then."
-    )),
-    Method("batch", "session", "SessionServiceBatchRequest", "SessionServiceBatchResponse", doc=(
-        "Carries many calls of one session, which costs less than a gRPC call for each. They run "
-        "concurrently. Each gets exactly one result: a call that is given up gets its response after all, or "
-        "the error Cancelled."
-    )),
-], doc="Sessions. Everything that a program holds ends with its session.")
+SESSIONS: Final = Service(
+    "Session",
+    "",
+    [
+        Method(
+            "open",
+            "session",
+            "SessionServiceOpenRequest",
+            "SessionServiceOpenResponse",
+            doc=(
+                "Opens a session, and keeps it for as long as pings arrive. It ends with `close`, "
+                "or a timeout after "
+                "the last ping. A broken stream releases nothing before then."
+            ),
+        ),
+        Method(
+            "batch",
+            "session",
+            "SessionServiceBatchRequest",
+            "SessionServiceBatchResponse",
+            doc=(
+                "Carries many calls of one session, which costs less than a gRPC call for each. They run "
+                "concurrently. Each gets exactly one result: a call that is given up gets its "
+                "response after all, or "
+                "the error Cancelled."
+            ),
+        ),
+    ],
+    doc="Sessions. Everything that a program holds ends with its session.",
+)
 
 
 class Comparison(NamedTuple):
@@ -237,6 +433,8 @@ def comparison(schema: Schema, service: Service, method: Method) -> Comparison |
     checks = next((one for one in fields if one.name == "checks"), None)
     numbers = {one.name: one.number for one in (schema.messages[checks.type].fields if checks else fields)}
     return Comparison(
-        next(one for one in service.methods if one.name == reader), checks.number if checks else 0,
-        numbers.get("key", 0), numbers.get("old") or numbers["value"],
+        next(one for one in service.methods if one.name == reader),
+        checks.number if checks else 0,
+        numbers.get("key", 0),
+        numbers.get("old") or numbers["value"],
     )

@@ -30,12 +30,19 @@ _ABOUT_PYTHON: Final = re.compile(
 _CONTAINERS: Final = ("list", "Iterable", "AsyncIterator", "Final")
 _WORDS: Final = (
     (r"(?s)(<!-- runnable -->\n)?```.*?```|\n\n    [^\n]*(\n    [^\n]*)*", ""),
-    (r":\w+:`~?(?:[\w.]+\.)?(\w+)`", r"`\1`"), ("``", "`"), (r"`quorate\.(?=[A-Z])", "`"),
+    (r":\w+:`~?(?:[\w.]+\.)?(\w+)`", r"`\1`"),
+    ("``", "`"),
+    (r"`quorate\.(?=[A-Z])", "`"),
     (r",?\s+(with|for)\s+`async for`|:\s+`async [^`]*`|;\s+see\s+`Watch`", ""),
-    (r"TypeError or ValueError|TypeError|ValueError", "InvalidArgument"), ("KeyError|IndexError", "NotFound"),
-    (r"`default`|\bNone\b", "nothing"), (r"\bTrue\b", "true"), (r"\bFalse\b", "false"),
-    ("`math.inf`", "infinity"), (r"\bRaises(?=\s+(`?[A-Z]|what))", "Fails with"),
-    (r"\braises(?=\s+(`?[A-Z]|what))", "fails with"), ("`from_`", "`from`"),
+    (r"TypeError or ValueError|TypeError|ValueError", "InvalidArgument"),
+    ("KeyError|IndexError", "NotFound"),
+    (r"`default`|\bNone\b", "nothing"),
+    (r"\bTrue\b", "true"),
+    (r"\bFalse\b", "false"),
+    ("`math.inf`", "infinity"),
+    (r"\bRaises(?=\s+(`?[A-Z]|what))", "Fails with"),
+    (r"\braises(?=\s+(`?[A-Z]|what))", "fails with"),
+    ("`from_`", "`from`"),
 )
 
 
@@ -106,11 +113,19 @@ class Reader:
             kind = handle(found.name)
             # Skips self, and the port, namespace and name that every handle takes.
             options = self._arguments(found.handle, model.constructor(kind), {}, skip=4)
-            self._opened(kind, "Client", found.name, [
-                Field("name", "str"), Field("namespace", "str", "optional", doc="Default: the session's."),
-                Field("together", "str", "optional", doc="A transaction can change all names of this key."),
-                *options,
-            ])
+            self._opened(
+                kind,
+                "Client",
+                found.name,
+                [
+                    Field("name", "str"),
+                    Field("namespace", "str", "optional", doc="Default: the session's."),
+                    Field(
+                        "together", "str", "optional", doc="A transaction can change all names of this key."
+                    ),
+                    *options,
+                ],
+            )
         errors = {
             name: kind.__bases__[0].__name__.removeprefix("QuorateError")
             for name, kind in sorted(self._classes.items())
@@ -141,7 +156,9 @@ class Reader:
         for function in _methods(kind).values():
             names = {function.name, *(f"{base.name}.{function.name}" for base in lineage(kind))}
             if (
-                function.name.startswith("_") or function.decorators or names & rules.LEFT_OUT.keys()
+                function.name.startswith("_")
+                or function.decorators
+                or names & rules.LEFT_OUT.keys()
                 or (kind is Client and function.name not in rules.OF_CLIENT)
             ):
                 continue
@@ -176,10 +193,16 @@ class Reader:
         self._add(Message(f"{stem}Request", "request", [Field("target", service.target), *arguments]))
         self._add(Message(f"{stem}Response", "response", results + more))
         splits = function.name in rules.SPLITS and arguments[0].label in ("list", "dict")
-        service.methods.append(Method(
-            function.name, kind, f"{stem}Request", f"{stem}Response",
-            splits=arguments[0].name if splits else "", doc=rules.DOCS.get(place) or comment(function.doc),
-        ))
+        service.methods.append(
+            Method(
+                function.name,
+                kind,
+                f"{stem}Request",
+                f"{stem}Response",
+                splits=arguments[0].name if splits else "",
+                doc=rules.DOCS.get(place) or comment(function.doc),
+            )
+        )
 
     def _arguments(
         self, place: str, function: model.Method, variables: Variables, skip: int = 1
@@ -279,17 +302,35 @@ class Reader:
     def _event(self, service: str) -> str:
         key, value = rules.EVENTS.get(service, ("Key", "Value"))
         parts = (
-            ("key", key, "Absent if the event concerns all keys."), ("value", value, "The new value."),
+            ("key", key, "Absent if the event concerns all keys."),
+            ("value", value, "The new value."),
             ("previous", value, "The value before, if the watch asked for it."),
             ("range", "KeyRange" if service == "Kv" else "", "The keys of a `range_removed`."),
         )
-        return self._add(Message(f"{service}Event", "event", [
-            Field("kind", "str", doc=(
-                "`put`, `removed`, `expired`, `cleared`, `listed`, `progress`, or a kind of this type."
-            )),
-            Field("revision", "int", doc="It grows within a partition."), Field("partition", "int"),
-            *(Field(name, self._named(text), "optional", doc=doc) for name, text, doc in parts if text),
-        ], "A change that a watch reports.")).name
+        return self._add(
+            Message(
+                f"{service}Event",
+                "event",
+                [
+                    Field(
+                        "kind",
+                        "str",
+                        doc=(
+                            "`put`, `removed`, `expired`, `cleared`, `listed`, `progress`, or a "
+                            "kind of this type."
+                        ),
+                    ),
+                    Field("revision", "int", doc="It grows within a partition."),
+                    Field("partition", "int"),
+                    *(
+                        Field(name, self._named(text), "optional", doc=doc)
+                        for name, text, doc in parts
+                        if text
+                    ),
+                ],
+                "A change that a watch reports.",
+            )
+        ).name
 
     def _add(self, message: Message) -> Message:
         self._messages[message.name] = message

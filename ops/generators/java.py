@@ -17,14 +17,27 @@ from quorate.router.languages.schema import FILE, Field, Message, Method, Schema
 FOLDER: Final = FILE.parent / "java" / "src" / "generated" / "quorate"
 HEAD: Final = "// Do not edit: `make generated` writes this file from the Python handles.\npackage quorate;\n"
 IMPORTS: Final = (
-    "com.fasterxml.jackson.core.type.TypeReference", "java.time.Duration", "java.util.Collection",
-    "java.util.List", "java.util.Map", "java.util.Optional", "java.util.concurrent.CompletableFuture",
-    "java.util.function.Consumer", "java.util.function.Function", "java.util.function.UnaryOperator",
+    "com.fasterxml.jackson.core.type.TypeReference",
+    "java.time.Duration",
+    "java.util.Collection",
+    "java.util.List",
+    "java.util.Map",
+    "java.util.Optional",
+    "java.util.concurrent.CompletableFuture",
+    "java.util.function.Consumer",
+    "java.util.function.Function",
+    "java.util.function.UnaryOperator",
 )
 SCALARS: Final = {
-    "bool": ("Boolean", "Codec.BOOL"), "int": ("Long", "Codec.INT"), "str": ("String", "Codec.STR"),
-    "bytes": ("byte[]", "Codec.BYTES"), "seconds": ("Duration", "Codec.SECONDS"), "key": ("K", "k"),
-    "value": ("V", "v"), "position": ("String", "Codec.STR"), "held": ("Held", "Codec.HELD"),
+    "bool": ("Boolean", "Codec.BOOL"),
+    "int": ("Long", "Codec.INT"),
+    "str": ("String", "Codec.STR"),
+    "bytes": ("byte[]", "Codec.BYTES"),
+    "seconds": ("Duration", "Codec.SECONDS"),
+    "key": ("K", "k"),
+    "value": ("V", "v"),
+    "position": ("String", "Codec.STR"),
+    "held": ("Held", "Codec.HELD"),
 }
 """The Java type of each, and its codec."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
@@ -53,11 +66,13 @@ public V compute(%sUnaryOperator<V> function, Option... options) {
 }
 """
 _OF_MAPS: Final = _COMPUTE % (
-    "K key, ", "key, ",
+    "K key, ",
+    "key, ",
     "old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)",
 )
 BY_HAND: Final = {
-    "Map": _OF_MAPS, "SortedMap": _OF_MAPS,
+    "Map": _OF_MAPS,
+    "SortedMap": _OF_MAPS,
     "Value": _COMPUTE % ("", "", "replace(value, old == null ? 0 : old.revision(), rest)"),
     "WorkQueue": """\
 /**
@@ -171,11 +186,20 @@ class _Writer:
                 yield name, self.record(message)
         for kind, parent in self.errors.items():
             name = _exception(kind)
-            yield name, self.doc(self.error_docs[kind]) + _block(
-                f"public class {name} extends {_exception(parent)}",
-                "private static final long serialVersionUID = 1;", "/** Makes one, as for a test. */\n"
-                + _block(f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'),
-                _block(f"{name}(String kind, String message, Retry retry)", "super(kind, message, retry);"),
+            yield (
+                name,
+                self.doc(self.error_docs[kind])
+                + _block(
+                    f"public class {name} extends {_exception(parent)}",
+                    "private static final long serialVersionUID = 1;",
+                    "/** Makes one, as for a test. */\n"
+                    + _block(
+                        f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'
+                    ),
+                    _block(
+                        f"{name}(String kind, String message, Retry retry)", "super(kind, message, retry);"
+                    ),
+                ),
             )
         yield "Wire", self.wire()
         yield "Option", self.option_class()
@@ -201,7 +225,9 @@ class _Writer:
     def field_type(self, field: Field, *, is_argument: bool = False) -> str:
         one = self.type(field.type)
         return {
-            "one": UNBOXED.get(one, one), "optional": one, "dict": one.replace("Map.Entry", "Map", 1),
+            "one": UNBOXED.get(one, one),
+            "optional": one,
+            "dict": one.replace("Map.Entry", "Map", 1),
             "list": f"Collection<? extends {one}>" if is_argument else f"List<{one}>",
         }[field.label]
 
@@ -272,10 +298,12 @@ class _Writer:
             state.append("private final Fields fields;")
             setup = [f"super(in.session, {self.read(held)}, {self.read(until)});", "fields = in;", *setup]
             members += [  # They decode late, so that a task with a bad value still reaches its worker.
-                self.doc(one.doc) + _block(
+                self.doc(one.doc)
+                + _block(
                     f"public {self.field_type(one)} {_name(one.name)}()",
                     f"return fields.decode(in -> {self.read(one)});",
-                ) for one in own
+                )
+                for one in own
             ]
         else:
             first = "Request.Target target"
@@ -346,7 +374,8 @@ class _Writer:
         if service.target == "HeldTarget":
             chain += [
                 f".ends(List.of({service.name}.this))" * (method.name in ENDING),
-                ".limits(limit)" * (method.name == "extend"), ".falseIfLost()" * (result == "Boolean"),
+                ".limits(limit)" * (method.name == "extend"),
+                ".falseIfLost()" * (result == "Boolean"),
             ]
         return _join(chain, "\n    ")
 
@@ -396,7 +425,8 @@ class _Writer:
         components = ",".join(f"\n    {self.field_type(one)} {_name(one.name)}" for one in fields)
         tags = [
             f"param {_name(one.name)} {one.doc}{' Null if absent.' * (one.label == 'optional')}"
-            for one in fields if one.doc or one.label == "optional"
+            for one in fields
+            if one.doc or one.label == "optional"
         ]
         factories = self.factories(message) if message.name in self.dependencies.sent else ()
         doc = self.doc(message.doc or f"The message `{message.name}`.", tags)
@@ -410,7 +440,8 @@ class _Writer:
                 value = "true" if field.type == "bool" else _name(field.name)
                 made = f"new {own}({_join(value if one is field else 'null' for one in fields)});"
                 yield self.doc(field.doc or f"One that is a `{field.name}`.") + (
-                    f"public static final {own} {field.name.upper()} = {made}" if field.type == "bool"
+                    f"public static final {own} {field.name.upper()} = {made}"
+                    if field.type == "bool"
                     else _block(f"{static} {value}({self.type(field.type)} {value})", f"return {made}")
                 )
         elif any(one.label == "optional" for one in fields):
@@ -418,7 +449,7 @@ class _Writer:
             values = _join(
                 (
                     f'given.take("{_name(one.name)}", '
-                    f'{"null" if self.variables(one.type) else self.codec(one.type)})'
+                    f"{'null' if self.variables(one.type) else self.codec(one.type)})"
                     if one.label == "optional"
                     else _name(one.name)
                     for one in fields
@@ -480,7 +511,8 @@ class _Writer:
 
         doc = "An optional argument. Each method lists its own, and throws InvalidArgument for any other."
         return self.doc(doc) + _block(
-            "public final class Option", "final String name;\nfinal Object value;",
+            "public final class Option",
+            "final String name;\nfinal Object value;",
             _block("private Option(String name, Object value)", "this.name = name;\nthis.value = value;"),
             factory("timeout", "Duration", "Gives the call up after this time, with TimedOut."),
             *(

@@ -125,7 +125,8 @@ def read_module(name: str) -> Module:
     tree = ast.parse(getsource(import_module(name)))
     imports = {
         alias.asname or alias.name: (node.module or "", alias.name)
-        for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)
+        for node in ast.walk(tree)
+        if isinstance(node, ast.ImportFrom)
         for alias in node.names
     }
     return Module(name, tree.body, imports)
@@ -138,7 +139,11 @@ def class_of(kind: type) -> Class:
     node = next(one for one in module.body if isinstance(one, ast.ClassDef) and one.name == kind.__name__)
     methods = [_method(one) for one in node.body if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)]
     return Class(
-        node.name, module, node.bases, doc=ast.get_docstring(node) or "", fields=[*variables(node.body)],
+        node.name,
+        module,
+        node.bases,
+        doc=ast.get_docstring(node) or "",
+        fields=[*variables(node.body)],
         attributes=[found for one in methods if one.name == "__init__" for found in _attributes(one)],
         methods=methods,
     )
@@ -171,8 +176,12 @@ def _attributes(init: Method) -> Iterator[Variable]:
 
 def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> Method:
     return Method(
-        node.name, [*_parameters(node.args)], returns=node.returns or ast.Constant(None),
-        decorators=[*map(ast.unparse, node.decorator_list)], doc=ast.get_docstring(node) or "", node=node,
+        node.name,
+        [*_parameters(node.args)],
+        returns=node.returns or ast.Constant(None),
+        decorators=[*map(ast.unparse, node.decorator_list)],
+        doc=ast.get_docstring(node) or "",
+        node=node,
     )
 
 

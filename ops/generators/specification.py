@@ -70,7 +70,8 @@ def commented(text: str, prefix: str, width: int = 110) -> str:
     """Lines that begin with ``prefix``, with an empty one between paragraphs."""
     paragraphs = (
         textwrap.fill(part, width, initial_indent=prefix, subsequent_indent=prefix, break_on_hyphens=False)
-        for part in text.split("\n\n") if part.strip()
+        for part in text.split("\n\n")
+        if part.strip()
     )
     return f"{prefix.rstrip()}\n".join(f"{part}\n" for part in paragraphs)
 

@@ -133,8 +133,13 @@ class JobStore(BaseJobStore):
     """
 
     def __init__(
-        self, url: str | None = None, *, map: str = "apscheduler jobs", timeout: float = 30.0,
-        pickle_protocol: int = pickle.HIGHEST_PROTOCOL, **options: Any,
+        self,
+        url: str | None = None,
+        *,
+        map: str = "apscheduler jobs",
+        timeout: float = 30.0,
+        pickle_protocol: int = pickle.HIGHEST_PROTOCOL,
+        **options: Any,
     ) -> None:
         super().__init__()
         check_options("the job store", options, ("url", "map", "timeout", "pickle_protocol"))

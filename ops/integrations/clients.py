@@ -126,7 +126,10 @@ def await_end(call: Future[Any], seconds: float | None) -> None:
 
 
 def call_each(
-    client: Client, window: int, method: Callable[..., T], arguments: Iterable[tuple[Any, ...]],
+    client: Client,
+    window: int,
+    method: Callable[..., T],
+    arguments: Iterable[tuple[Any, ...]],
     **options: Any,
 ) -> list[T]:
     """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are under way together

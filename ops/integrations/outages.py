@@ -116,7 +116,11 @@ def outage_of(client: Client, name: str) -> Outage:
 
 
 def persist(
-    client: Client, then: Callable[[Any], object], method: Callable[..., Any], /, *arguments: Any,
+    client: Client,
+    then: Callable[[Any], object],
+    method: Callable[..., Any],
+    /,
+    *arguments: Any,
     **options: Any,
 ) -> None:
     """Starts a call that does no harm twice, and repeats it after transient errors. Then calls ``then`` with

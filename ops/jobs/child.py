@@ -49,7 +49,9 @@ class Child:
         try:
             # The command inherits open descriptors, such as those of `<(…)` in a shell.
             process = subprocess.Popen(
-                command, env={**os.environ, **environment}, close_fds=False,
+                command,
+                env={**os.environ, **environment},
+                close_fds=False,
                 preexec_fn=prepare,  # noqa: PLW1509  # two system calls, which need no lock of another thread
                 process_group=front.group if front.has_terminal else 0,
             )

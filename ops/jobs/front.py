@@ -27,10 +27,20 @@ from quorate.ops.cli.signals import describe_exit, keep_exit_codes, not_ignored
 from quorate.ops.jobs.processes import adopt_orphans, descendants, has_job_control, reap, stopping
 
 _NOT_PASSED_ON: Final = {
-    signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD,
+    signal.SIGKILL,
+    signal.SIGSTOP,
+    signal.SIGCHLD,
     # The kernel sends these for errors of this process.
-    signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGTRAP, signal.SIGABRT,
-    signal.SIGSYS, signal.SIGPIPE, signal.SIGXFSZ, signal.SIGURG,
+    signal.SIGSEGV,
+    signal.SIGBUS,
+    signal.SIGFPE,
+    signal.SIGILL,
+    signal.SIGTRAP,
+    signal.SIGABRT,
+    signal.SIGSYS,
+    signal.SIGPIPE,
+    signal.SIGXFSZ,
+    signal.SIGURG,
 }
 _TERMINAL_BIT: Final = 128
 """Added to a signal's number if the terminal sent it."""

@@ -71,7 +71,8 @@ def _from_proc(session: int) -> set[int]:
         return process is not None
 
     return {
-        pid for pid, process in processes.items()
+        pid
+        for pid, process in processes.items()
         if process is not None and process.runs and process.session == session and descends(process)
     }
 
@@ -118,9 +119,7 @@ def _exists(target: int) -> bool:
     return True
 
 
-def stopping(
-    find: Callable[[], set[int]], grace_s: float, report: Callable[[str], None]
-) -> Iterator[float]:
+def stopping(find: Callable[[], set[int]], grace_s: float, report: Callable[[str], None]) -> Iterator[float]:
     """Sends TERM to the processes that ``find`` returns, and KILL to those it returns after ``grace_s``.
 
     Yields the time to pause before the next check, until no process is left. Calls ``report`` once about

@@ -161,7 +161,9 @@ class Clusters:
             scaling = Condition("Scaling", False, "AsWanted")
         labels = selector(cluster["metadata"]["name"])
         fields = {
-            "replicas": status.get("replicas", 0), "readyReplicas": ready, "wantedReplicas": wanted,
+            "replicas": status.get("replicas", 0),
+            "readyReplicas": ready,
+            "wantedReplicas": wanted,
             "selector": ",".join(f"{key}={value}" for key, value in labels.items()),
         }
         return Outcome([condition, scaling], fields, SOON_S if is_scaling or not condition.holds else LOOK_S)

@@ -48,7 +48,13 @@ class Controller:
     """Looks after all resources of its namespace, or of all namespaces."""
 
     def __init__(
-        self, api: Api, namespace: str, image: str, tls: Tls, *, everywhere: bool = False,
+        self,
+        api: Api,
+        namespace: str,
+        image: str,
+        tls: Tls,
+        *,
+        everywhere: bool = False,
         addresses: Callable[[Object], Sequence[str]] = service,
     ) -> None:
         """``image``: for clusters that name none. ``tls``: the controller's certificate. ``everywhere``:
@@ -57,7 +63,8 @@ class Controller:
         self._scope: Final = "" if everywhere else namespace
         clusters = Clusters(api, namespace, image, tls, addresses)
         self._looks: Final[dict[str, Look]] = {
-            "clusters": clusters.look, "primitives": partial(look_at_primitive, api, clusters),
+            "clusters": clusters.look,
+            "primitives": partial(look_at_primitive, api, clusters),
             "backups": partial(look_at_backup, api, clusters),
         }
         self._kinds: Final = {"Cluster": "clusters", "Primitive": "primitives", "Backup": "backups"}

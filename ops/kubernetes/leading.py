@@ -88,7 +88,9 @@ class Lease:
     def _spec(self, changes: int) -> Object:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return {
-            "holderIdentity": self._holder, "leaseDurationSeconds": LEASE_S, "renewTime": now,
+            "holderIdentity": self._holder,
+            "leaseDurationSeconds": LEASE_S,
+            "renewTime": now,
             "leaseTransitions": changes,
         }
 

@@ -32,19 +32,32 @@ _BACKUP_S: Final = 43_200
 _HANGING_S: Final = 30
 """How long a node may take to stop that does not answer. One that leaves its cluster may take much longer."""
 _PLURALS: Final = {
-    "ConfigMap": "configmaps", "CronJob": "cronjobs", "Job": "jobs", "NetworkPolicy": "networkpolicies",
-    "PersistentVolumeClaim": "persistentvolumeclaims", "PodDisruptionBudget": "poddisruptionbudgets",
-    "Role": "roles", "RoleBinding": "rolebindings", "Service": "services",
-    "ServiceAccount": "serviceaccounts", "StatefulSet": "statefulsets",
+    "ConfigMap": "configmaps",
+    "CronJob": "cronjobs",
+    "Job": "jobs",
+    "NetworkPolicy": "networkpolicies",
+    "PersistentVolumeClaim": "persistentvolumeclaims",
+    "PodDisruptionBudget": "poddisruptionbudgets",
+    "Role": "roles",
+    "RoleBinding": "rolebindings",
+    "Service": "services",
+    "ServiceAccount": "serviceaccounts",
+    "StatefulSet": "statefulsets",
 }
 _CLIENT: Final = {f"{GROUP}/client": "true"}
 """The label of pods that may always connect: backups and the controller."""
 _POD_SECURITY: Final = {
-    "fsGroup": _USER_ID, "fsGroupChangePolicy": "OnRootMismatch", "runAsGroup": _USER_ID,
-    "runAsNonRoot": True, "runAsUser": _USER_ID, "seccompProfile": {"type": "RuntimeDefault"},
+    "fsGroup": _USER_ID,
+    "fsGroupChangePolicy": "OnRootMismatch",
+    "runAsGroup": _USER_ID,
+    "runAsNonRoot": True,
+    "runAsUser": _USER_ID,
+    "seccompProfile": {"type": "RuntimeDefault"},
 }
 _SECURITY: Final = {
-    "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}, "readOnlyRootFilesystem": True,
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "readOnlyRootFilesystem": True,
 }
 
 
@@ -56,10 +69,16 @@ def path_to(one: Object) -> str:
 
 def owned_by(owner: Object) -> list[Object]:
     """The reference by which an object is deleted with its owner."""
-    return [{
-        "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
-        "uid": owner["metadata"]["uid"], "controller": True, "blockOwnerDeletion": False,
-    }]
+    return [
+        {
+            "apiVersion": owner["apiVersion"],
+            "kind": owner["kind"],
+            "name": owner["metadata"]["name"],
+            "uid": owner["metadata"]["uid"],
+            "controller": True,
+            "blockOwnerDeletion": False,
+        }
+    ]
 
 
 def check_owner(found: Object, owner: Object) -> None:
@@ -119,9 +138,11 @@ class ClusterObjects:
             yield from self._rights()
         yield from self._services()
         yield self._made(
-            "policy/v1", "PodDisruptionBudget",
+            "policy/v1",
+            "PodDisruptionBudget",
             spec={
-                "maxUnavailable": 1, "selector": {"matchLabels": selector(self.name)},
+                "maxUnavailable": 1,
+                "selector": {"matchLabels": selector(self.name)},
                 EVICTION_POLICY: "AlwaysAllow",
             },
         )
@@ -131,7 +152,9 @@ class ClusterObjects:
 
     def _made(self, version: str, kind: str, name: str = "", **fields: object) -> Object:
         metadata = {
-            "name": name or self.name, "namespace": self.namespace, "labels": _labels(self.name),
+            "name": name or self.name,
+            "namespace": self.namespace,
+            "labels": _labels(self.name),
             "ownerReferences": self._owners,
         }
         return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
@@ -155,22 +178,33 @@ class ClusterObjects:
 
     def _rights(self) -> Iterator[Object]:
         rules = [
-            {"apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": [self.name],
-             "verbs": ["get"]},
-            {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [f"{self.name}-founding"],
-             "verbs": ["get", "patch"]},
+            {
+                "apiGroups": ["apps"],
+                "resources": ["statefulsets"],
+                "resourceNames": [self.name],
+                "verbs": ["get"],
+            },
+            {
+                "apiGroups": [""],
+                "resources": ["configmaps"],
+                "resourceNames": [f"{self.name}-founding"],
+                "verbs": ["get", "patch"],
+            },
         ]
         group = "rbac.authorization.k8s.io"
         yield self._made(f"{group}/v1", "Role", rules=rules)
         yield self._made(
-            f"{group}/v1", "RoleBinding", roleRef={"apiGroup": group, "kind": "Role", "name": self.name},
+            f"{group}/v1",
+            "RoleBinding",
+            roleRef={"apiGroup": group, "kind": "Role", "name": self.name},
             subjects=[{"kind": "ServiceAccount", "name": self.name, "namespace": self.namespace}],
         )
 
     def _services(self) -> Iterator[Object]:
         client, *others = (
             {"name": port, "port": PORTS[port], "targetPort": port}
-            for port in self._ports if port != "health"
+            for port in self._ports
+            if port != "health"
         )
         for number in range(2, (self._spec.get("settings") or {}).get("processes", 1) + 1):  # For metrics.
             port = PORTS["admin"] + number - 1
@@ -193,19 +227,24 @@ class ClusterObjects:
         if self._home != self.namespace:
             home = {"matchLabels": {"kubernetes.io/metadata.name": self._home}}
             clients.append({"namespaceSelector": home, "podSelector": {"matchLabels": _CLIENT}})
-        return self._made("networking.k8s.io/v1", "NetworkPolicy", spec={
-            "podSelector": {"matchLabels": selector(self.name)}, "policyTypes": ["Ingress"],
-            "ingress": [
-                {"from": nodes, "ports": self._opened("client", "peer")},
-                {"from": clients, "ports": self._opened("client")},
-                {"from": self._spec.get("clients") or everyone, "ports": self._opened("client")},
-                {"from": self._spec.get("monitoring") or everyone, "ports": self._opened("admin")},
-            ],
-        })
+        return self._made(
+            "networking.k8s.io/v1",
+            "NetworkPolicy",
+            spec={
+                "podSelector": {"matchLabels": selector(self.name)},
+                "policyTypes": ["Ingress"],
+                "ingress": [
+                    {"from": nodes, "ports": self._opened("client", "peer")},
+                    {"from": clients, "ports": self._opened("client")},
+                    {"from": self._spec.get("clients") or everyone, "ports": self._opened("client")},
+                    {"from": self._spec.get("monitoring") or everyone, "ports": self._opened("admin")},
+                ],
+            },
+        )
 
     def _opened(self, *names: str) -> list[Object]:
-        """Ports of a network policy, for any number of processes: surplus ones need theirs while they leave.
-        """
+        """Ports of a network policy, for any number of processes: surplus ones need theirs while they
+        leave."""
         if self._database:
             return [{"port": one} for one in names if one in self._ports]
         return [{"port": PORTS[one], "endPort": PORTS[one] + PROCESSES_MAX - 1} for one in names]
@@ -215,8 +254,12 @@ class ClusterObjects:
     def _stateful_set(self, replicas: int, settings_hash: str) -> Object:
         spec, labels = self._spec, selector(self.name)
         spread = [
-            {"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway",
-             "labelSelector": {"matchLabels": labels}}
+            {
+                "maxSkew": 1,
+                "topologyKey": key,
+                "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": {"matchLabels": labels},
+            }
             for key in ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
         ]
         volumes: list[Object] = [{"name": "settings", "configMap": {"name": self.name}}]
@@ -232,21 +275,34 @@ class ClusterObjects:
             items = [{"key": ca.get("key", "ca.crt"), "path": "ca.crt"}]  # The secret may have the CA's key.
             volumes.append({"name": "database", "secret": {"secretName": ca["secretName"], "items": items}})
         pod = {
-            "serviceAccountName": self.name, "automountServiceAccountToken": not self._database,
+            "serviceAccountName": self.name,
+            "automountServiceAccountToken": not self._database,
             "terminationGracePeriodSeconds": _HANGING_S if self._database else spec.get("stopSeconds", 3600),
-            "securityContext": _POD_SECURITY, "topologySpreadConstraints": spread, "volumes": volumes,
+            "securityContext": _POD_SECURITY,
+            "topologySpreadConstraints": spread,
+            "volumes": volumes,
             "containers": [self._process() if self._database else self._node(restores=restores)],
-            **{name: spec[name] for name in ("imagePullSecrets", "nodeSelector", "tolerations")
-               if spec.get(name)},
+            **{
+                name: spec[name]
+                for name in ("imagePullSecrets", "nodeSelector", "tolerations")
+                if spec.get(name)
+            },
         }
         metadata = {"labels": labels, "annotations": {f"{GROUP}/settings": settings_hash}}
         data = {"metadata": {"name": "data"}, "spec": _claim(spec.get("storage") or {})}
-        return self._made("apps/v1", "StatefulSet", spec={
-            "replicas": replicas, "serviceName": f"{self.name}-nodes", "podManagementPolicy": "Parallel",
-            "minReadySeconds": 10, "selector": {"matchLabels": labels},
-            "template": {"metadata": metadata, "spec": pod},
-            **({} if self._database else {"volumeClaimTemplates": [data]}),
-        })
+        return self._made(
+            "apps/v1",
+            "StatefulSet",
+            spec={
+                "replicas": replicas,
+                "serviceName": f"{self.name}-nodes",
+                "podManagementPolicy": "Parallel",
+                "minReadySeconds": 10,
+                "selector": {"matchLabels": labels},
+                "template": {"metadata": metadata, "spec": pod},
+                **({} if self._database else {"volumeClaimTemplates": [data]}),
+            },
+        )
 
     def _restores(self, replicas: int) -> bool:
         """Whether the first node begins with a backup. Others could not mount its volume, and join later."""
@@ -274,8 +330,11 @@ class ClusterObjects:
         url = {"secretKeyRef": {"name": database["secretName"], "key": database.get("key", "url")}}
         container = self._container(
             [
-                "serve", "--config=/etc/quorate/quorate.toml", "--data=/var/lib/quorate/cache",
-                "--name=$(POD)", f"--advertise={self._host('$(POD)')}:{PORTS['client']}",
+                "serve",
+                "--config=/etc/quorate/quorate.toml",
+                "--data=/var/lib/quorate/cache",
+                "--name=$(POD)",
+                f"--advertise={self._host('$(POD)')}:{PORTS['client']}",
                 # Also the default: with an empty URL, `serve` would otherwise keep its data in the pod.
                 f"--database-schema={schema_of(self._spec)}",
                 *(f"--{flag}={database[name]}" for name, flag in flags if name in database),
@@ -302,27 +361,37 @@ class ClusterObjects:
     def _container(self, arguments: list[str], variables: list[Object]) -> Object:
         mounts: list[Object] = [
             {"name": "data", "mountPath": "/var/lib/quorate"},
-            {"name": "settings", "mountPath": "/etc/quorate/quorate.toml", "subPath": "quorate.toml",
-             "readOnly": True},
+            {
+                "name": "settings",
+                "mountPath": "/etc/quorate/quorate.toml",
+                "subPath": "quorate.toml",
+                "readOnly": True,
+            },
         ]
         if self._secret:
             mounts.append(_TLS_MOUNT)
         return {
-            "name": "node", "image": self._image, "imagePullPolicy": "IfNotPresent",
-            "args": arguments, "env": [*self._environment(), *variables],
+            "name": "node",
+            "image": self._image,
+            "imagePullPolicy": "IfNotPresent",
+            "args": arguments,
+            "env": [*self._environment(), *variables],
             "ports": [{"name": name, "containerPort": PORTS[name]} for name in self._ports],
             "startupProbe": _probe(
                 "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=_HANGING_S
             ),
             "livenessProbe": _probe(
-                "/livez", periodSeconds=15, timeoutSeconds=10, failureThreshold=4,
+                "/livez",
+                periodSeconds=15,
+                timeoutSeconds=10,
+                failureThreshold=4,
                 terminationGracePeriodSeconds=_HANGING_S,
             ),
             "readinessProbe": _probe("/readyz", periodSeconds=5, timeoutSeconds=5, failureThreshold=2),
-            "resources": self._spec.get("resources") or {
-                "requests": {"cpu": "500m", "memory": "512Mi"}, "limits": {"memory": "2Gi"},
-            },
-            "securityContext": _SECURITY, "volumeMounts": mounts,
+            "resources": self._spec.get("resources")
+            or {"requests": {"cpu": "500m", "memory": "512Mi"}, "limits": {"memory": "2Gi"}},
+            "securityContext": _SECURITY,
+            "volumeMounts": mounts,
         }
 
     def _environment(self) -> list[Object]:
@@ -346,10 +415,17 @@ class ClusterObjects:
         pod = {"metadata": {"labels": _CLIENT}, "spec": self._saving(f"{name}-backup", spec)}
         job: Object = {"backoffLimit": 4, "activeDeadlineSeconds": _BACKUP_S, "template": pod}
         if spec.get("schedule"):
-            made = self._made("batch/v1", "CronJob", f"{name}-backup", spec={
-                "schedule": spec["schedule"], "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": 3600,
-                "jobTemplate": {"spec": job},
-            })
+            made = self._made(
+                "batch/v1",
+                "CronJob",
+                f"{name}-backup",
+                spec={
+                    "schedule": spec["schedule"],
+                    "concurrencyPolicy": "Forbid",
+                    "startingDeadlineSeconds": 3600,
+                    "jobTemplate": {"spec": job},
+                },
+            )
         else:
             made = self._made("batch/v1", "Job", f"{name}-backup", spec=job)
         made["metadata"]["ownerReferences"] = owned_by(backup)
@@ -363,14 +439,21 @@ class ClusterObjects:
             volumes.append(_secret_volume(self._secret))
             mounts.append(_TLS_MOUNT)
         container = {
-            "name": "backup", "image": self._image, "imagePullPolicy": "IfNotPresent",
+            "name": "backup",
+            "image": self._image,
+            "imagePullPolicy": "IfNotPresent",
             "args": ["snapshot", "save", "/backups", "--keep", str(spec.get("keep", 7)), "--wait", "5m"],
-            "env": self._environment(), "securityContext": _SECURITY, "volumeMounts": mounts,
+            "env": self._environment(),
+            "securityContext": _SECURITY,
+            "volumeMounts": mounts,
             "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},
         }
         pod = {
-            "restartPolicy": "Never", "automountServiceAccountToken": False,
-            "securityContext": _POD_SECURITY, "containers": [container], "volumes": volumes,
+            "restartPolicy": "Never",
+            "automountServiceAccountToken": False,
+            "securityContext": _POD_SECURITY,
+            "containers": [container],
+            "volumes": volumes,
         }
         secrets = self._spec.get("imagePullSecrets")
         return {**pod, "imagePullSecrets": secrets} if secrets else pod

@@ -65,7 +65,8 @@ def roles(database: Database | None) -> Object:
     if database is None:
         return {"active": "", "standbys": []}
     standbys = [
-        one["name"] for one in database["processes"]
+        one["name"]
+        for one in database["processes"]
         if one["role"] == "standby" and one["silent_s"] < SILENT_S and one["name"] != database["name"]
     ]
     return {"active": database["name"], "standbys": standbys}
@@ -77,7 +78,9 @@ def fault(database: Database, name: str, replicas: int) -> Condition | None:
     active = database["name"]
     if database["lost_writes"]:
         return Condition(
-            "Ready", False, "LostWrites",
+            "Ready",
+            False,
+            "LostWrites",
             f"a client has seen writes that the database lacks: see the log of {active}",
         )
     if database["problem"]:
@@ -86,7 +89,9 @@ def fault(database: Database, name: str, replicas: int) -> Condition | None:
     for pod in (f"{name}-{ordinal}" for ordinal in range(replicas)):
         if pod not in following:
             return Condition(
-                "Ready", False, "NoStandby",
+                "Ready",
+                False,
+                "NoStandby",
                 f"{pod} is no standby of {active}; if that lasts, see its log, and check that the secret "
                 "still names the same database",
             )

@@ -38,15 +38,22 @@ def status_of(resource: Object, outcome: Outcome) -> Object:
     previous = resource.get("status") or {}
     times = {
         (one.get("type"), one.get("status")): one["lastTransitionTime"]
-        for one in previous.get("conditions") or () if one.get("lastTransitionTime")
+        for one in previous.get("conditions") or ()
+        if one.get("lastTransitionTime")
     }
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     generation = resource["metadata"]["generation"]
     conditions = []
     for one in outcome.conditions:
         status = "True" if one.holds else "False"
-        conditions.append({
-            "type": one.type, "status": status, "reason": one.reason, "message": one.message,
-            "observedGeneration": generation, "lastTransitionTime": times.get((one.type, status), now),
-        })
+        conditions.append(
+            {
+                "type": one.type,
+                "status": status,
+                "reason": one.reason,
+                "message": one.message,
+                "observedGeneration": generation,
+                "lastTransitionTime": times.get((one.type, status), now),
+            }
+        )
     return {**previous, **outcome.fields, "observedGeneration": generation, "conditions": conditions}

@@ -100,7 +100,8 @@ class Start:
         An empty volume is filled from ``backup`` if there is no cluster yet. Raises Failure."""
         place = self._place
         given: dict[str, Any] = {
-            "name": place.name, "advertise": f"{place.host(place.ordinal)}:{self._client_port}",
+            "name": place.name,
+            "advertise": f"{place.host(place.ordinal)}:{self._client_port}",
         }
         volume = await trio.to_thread.run_sync(read_volume, self._data)
         further = await trio.to_thread.run_sync(further_with_data, self._data)

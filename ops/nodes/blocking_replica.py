@@ -95,15 +95,25 @@ class Replica:
         self._node.ready.result()
 
     def client(
-        self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
+        self,
+        *,
+        session_timeout: float = 10.0,
+        namespace: str = "",
+        name: str | None = None,
         tracing: float | None = None,
     ) -> Client:
         """A client like that of :func:`quorate.blocking.connect`. It uses no network for groups that this
         node leads. Use it inside the replica's block."""
         self._check_running()
         connect = partial(
-            attach, [self._node.started.result()], self._dial, session_timeout=session_timeout,
-            namespace=namespace, name=name, tracing=tracing, is_in_node=True,
+            attach,
+            [self._node.started.result()],
+            self._dial,
+            session_timeout=session_timeout,
+            namespace=namespace,
+            name=name,
+            tracing=tracing,
+            is_in_node=True,
         )
         connect()  # Raises ValueError now, not at the first call.
         client = client_of(connect, namespace)

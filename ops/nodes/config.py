@@ -82,9 +82,18 @@ def _node(options: Options) -> NodeConfig:
         cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth, **options.values_for(EngineSettings)
     )
     return NodeConfig(
-        name=name, data=data, listen=listen, peer=peer, advertise=advertise, cluster=cluster,
-        replicas=up_to(replicas_max)(replicas, "replicas"), together=options.leaders == "together",
-        tls=_tls(options), etcd_settings=etcd_settings(options), engine=engine, store_cache_bytes=sixth,
+        name=name,
+        data=data,
+        listen=listen,
+        peer=peer,
+        advertise=advertise,
+        cluster=cluster,
+        replicas=up_to(replicas_max)(replicas, "replicas"),
+        together=options.leaders == "together",
+        tls=_tls(options),
+        etcd_settings=etcd_settings(options),
+        engine=engine,
+        store_cache_bytes=sixth,
         **options.values_for(NodeConfig),
     )
 
@@ -123,8 +132,10 @@ def _database(options: Options) -> DatabaseConfig | None:
     if options.database is None:
         return None
     return DatabaseConfig(
-        takeover_s=options.parsed("takeover"), url=check_url(options.database),
-        schema=check_schema(options.database_schema), is_lossless=options.database_failover == "lossless",
+        takeover_s=options.parsed("takeover"),
+        url=check_url(options.database),
+        schema=check_schema(options.database_schema),
+        is_lossless=options.database_failover == "lossless",
         cache=data_directory(options.data, Path()) if options.data else None,
     )
 

@@ -23,8 +23,13 @@ RATE_WEAK: Final = 10.0
 """MiB a second. Each byte of a value reaches the database up to five times."""
 RATE_UNFIT: Final = 1.0
 SETTINGS: Final = (
-    "server_version", "fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names",
-    "autovacuum", "track_counts",
+    "server_version",
+    "fsync",
+    "full_page_writes",
+    "synchronous_commit",
+    "synchronous_standby_names",
+    "autovacuum",
+    "track_counts",
 )
 _ARCHIVERS: Final = ("pg_basebackup", "pg_receivewal", "barman_receive_wal", "barman_streaming_backup")
 """Programs that receive the log like replicas, but cannot be promoted."""
@@ -78,8 +83,11 @@ def _findings(database: Database, takeover_ms: float) -> Iterator[Finding]:
     yield Finding("version", f"PostgreSQL {database.settings['server_version'].split()[0]}", "fit", "")
     usual, slow = percentiles(database.round_trips_ms)
     yield judged(
-        "round trip", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", usual,
-        weak=ROUND_TRIP_WEAK_MS, unfit=math.inf,
+        "round trip",
+        f"{usual:.2f} ms, 99th percentile {slow:.2f} ms",
+        usual,
+        weak=ROUND_TRIP_WEAK_MS,
+        unfit=math.inf,
         reason="every write and linearizable read waits for one: run the processes near the database",
     )
     if database.commits is None:
@@ -113,21 +121,31 @@ def _not_measured(database: Database) -> Finding:
 def _commits(commits: Commits, takeover_ms: float) -> Iterator[Finding]:
     usual, slow = percentiles(commits.small_ms)
     yield judged(
-        "commit", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
-        weak=COMMIT_WEAK_MS, unfit=COMMIT_UNFIT * takeover_ms,
+        "commit",
+        f"{usual:.2f} ms, 99th percentile {slow:.2f} ms",
+        slow,
+        weak=COMMIT_WEAK_MS,
+        unfit=COMMIT_UNFIT * takeover_ms,
         reason="every write and linearizable read waits for one: give the database and its synchronous "
         "replicas faster disks, or less other work",
     )
     longest = max(*commits.small_ms, *commits.large_ms)
     yield judged(
-        "longest commit", f"{longest:.0f} ms", longest,
-        weak=LONGEST_WEAK * takeover_ms, unfit=LONGEST_UNFIT * takeover_ms,
+        "longest commit",
+        f"{longest:.0f} ms",
+        longest,
+        weak=LONGEST_WEAK * takeover_ms,
+        unfit=LONGEST_UNFIT * takeover_ms,
         reason=f"a standby takes over when a commit takes {takeover_ms:.0f} ms: find what stalls the "
         "database, or raise --takeover",
     )
     rate = 1000 * len(commits.large_ms) / sum(commits.large_ms)
     yield judged(
-        "large records", f"{rate:.1f} MiB a second", -rate, weak=-RATE_WEAK, unfit=-RATE_UNFIT,
+        "large records",
+        f"{rate:.1f} MiB a second",
+        -rate,
+        weak=-RATE_WEAK,
+        unfit=-RATE_UNFIT,
         reason="this limits large values and copies of the store: use a faster network, or faster disks",
     )
 
@@ -166,7 +184,9 @@ def _replication(database: Database) -> Iterator[Finding]:
     needed, names = _standby_names(setting)
     if database.receivers is None:
         yield Finding(
-            "replication", f"cannot be seen; synchronous_standby_names is {setting or 'empty'}", "weak",
+            "replication",
+            f"cannot be seen; synchronous_standby_names is {setting or 'empty'}",
+            "weak",
             "the role may not read pg_stat_replication and pg_replication_slots: run the check as one that "
             "may" + ("" if needed else "; any replica is asynchronous"),
         )
@@ -188,23 +208,31 @@ def _replicated(
     """``needed`` of the ``listed`` receivers confirm each commit."""
     if len(listed) < needed:
         return Finding(
-            "replication", f"{len(listed)} of {needed} synchronous replicas connected", "unfit",
+            "replication",
+            f"{len(listed)} of {needed} synchronous replicas connected",
+            "unfit",
             f"commits wait for synchronous_standby_names = {setting}: start the replicas, or correct it",
         )
     if not replicas:
         return Finding(
-            "replication", "no replica", "weak",
+            "replication",
+            "no replica",
+            "weak",
             "while this server is down, all calls wait and leases end: add a synchronous replica, unless the "
             "provider replicates the storage, which this check cannot see",
         )
     if not any(one in listed for one in replicas):
         return Finding(
-            "replication", f"asynchronous to {_named(replicas)}", "weak",
+            "replication",
+            f"asynchronous to {_named(replicas)}",
+            "weak",
             "a failover can lose acknowledged writes: name the replicas in synchronous_standby_names",
         )
     if len(listed) > needed or not all(one in listed for one in replicas):
         return Finding(
-            "replication", f"partly asynchronous to {_named(replicas)}", "weak",
+            "replication",
+            f"partly asynchronous to {_named(replicas)}",
+            "weak",
             f"a commit waits only for {setting}: a failover can lose acknowledged writes, unless it promotes "
             "a replica that has confirmed them all",
         )

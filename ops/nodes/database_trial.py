@@ -68,9 +68,11 @@ def measure(url: str, takeover_s: float) -> Database:
         publishes = is_published(connection)
         return Database(
             settings=dict(zip(SETTINGS, map(bytes.decode, values), strict=True)),
-            receivers=_receivers(connection), has_schema=has_schema,
+            receivers=_receivers(connection),
+            has_schema=has_schema,
             round_trips_ms=_times(lambda: connection.run(b"SELECT 1"), _ROUND_TRIPS_S, _SMALL_MAX),
-            commits=_commits(connection) if may_create and not publishes else None, publishes=publishes,
+            commits=_commits(connection) if may_create and not publishes else None,
+            publishes=publishes,
         )
 
 
@@ -82,9 +84,7 @@ def _receivers(connection: DatabaseConnection) -> list[Receiver] | None:
     return [Receiver(name.decode(), is_logical == _YES) for name, is_logical in rows]
 
 
-def _times(
-    call: Callable[[], object], seconds: float, most: int, signals: Sequence[int] = ()
-) -> list[float]:
+def _times(call: Callable[[], object], seconds: float, most: int, signals: Sequence[int] = ()) -> list[float]:
     """Milliseconds for each of up to ``most`` calls. A signal ends them early."""
     found: list[float] = []
     end = time.monotonic() + seconds

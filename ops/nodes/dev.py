@@ -160,8 +160,11 @@ def command(node: DevNode, options: DevOptions) -> list[str]:
 def _serve(node: DevNode, options: DevOptions, **more: str | None) -> list[str]:
     """The arguments of ``quorate`` that run ``node``. ``more`` overrides options of ``serve``."""
     own = {
-        "name": node.name, "data": str(node.directory), "listen": f"{HOST}:{node.client_port}",
-        "peer": f"{HOST}:{node.peer_port}", "admin": node.dashboard or None,
+        "name": node.name,
+        "data": str(node.directory),
+        "listen": f"{HOST}:{node.client_port}",
+        "peer": f"{HOST}:{node.peer_port}",
+        "admin": node.dashboard or None,
     }
     for name, first in (("etcd", options.etcd), ("grpc", options.grpc)):
         own[name] = None if first is None else f"{HOST}:{_nth_port(node, first)}"
@@ -182,8 +185,8 @@ def _ports_from(nodes: Iterable[DevNode], first: int) -> list[int]:
 
 
 def create_certificates(directory: Path, nodes: Sequence[str]) -> Tls:
-    """Creates the certificates of ``nodes`` and of a client, unless an earlier run has. Returns the client's.
-    """
+    """Creates the certificates of ``nodes`` and of a client, unless an earlier run has. Returns the
+    client's."""
     from quorate.ops.nodes.issuing import create_ca, create_client, create_node  # slow to load
 
     certs = directory / CERTIFICATES
@@ -233,7 +236,8 @@ def check_ports(nodes: Sequence[DevNode], options: DevOptions) -> None:
             other = ETCD_PORT if own.isdisjoint(_ports_from(nodes, ETCD_PORT)) else max(own) + 1
             raise Failure(
                 f"--etcd {options.etcd}: the cluster needs port {min(twice)} for itself; choose another one, "
-                f"such as --etcd {other}", USAGE,
+                f"such as --etcd {other}",
+                USAGE,
             )
         wanted += [("etcd", port) for port in _ports_from(nodes, options.etcd)]
     if options.grpc is not None:

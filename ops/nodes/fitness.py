@@ -116,10 +116,16 @@ def measure(folder: Path) -> Measurements:
     drift = (clock_now - clock) / (hardware_now - hardware) - 1
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return Measurements(
-        syncs_ms=syncs, pause_ms=pause, processors=processors(), steps=steps, clock_us=clock_us,
+        syncs_ms=syncs,
+        pause_ms=pause,
+        processors=processors(),
+        steps=steps,
+        clock_us=clock_us,
         drift=abs(drift),
-        files=math.inf if hard == resource.RLIM_INFINITY else hard, memory=_memory(),
-        space=disk.f_bavail * disk.f_frsize, filesystem=_filesystem(folder),
+        files=math.inf if hard == resource.RLIM_INFINITY else hard,
+        memory=_memory(),
+        space=disk.f_bavail * disk.f_frsize,
+        filesystem=_filesystem(folder),
         python_build=interpreter.optimization(),
     )
 
@@ -134,41 +140,70 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
     yield _kept(host.filesystem)
     wanted = (groups + 1) * LOG_BYTES
     yield judged(
-        "free space", _size(host.space), -host.space, weak=-wanted, unfit=-SPACE_UNFIT,
+        "free space",
+        _size(host.space),
+        -host.space,
+        weak=-wanted,
+        unfit=-SPACE_UNFIT,
         reason=f"{groups} groups may need {_size(wanted)} for their logs alone",
     )
     yield judged(
-        "pauses", f"up to {host.pause_ms:.0f} ms", host.pause_ms, weak=PAUSE_WEAK_MS, unfit=PAUSE_UNFIT_MS,
+        "pauses",
+        f"up to {host.pause_ms:.0f} ms",
+        host.pause_ms,
+        weak=PAUSE_WEAK_MS,
+        unfit=PAUSE_UNFIT_MS,
         reason="followers replace a leader that is silent for 500 ms: something else takes the CPUs, perhaps "
         "another virtual machine",
     )
     yield judged(
-        "processors", f"{host.processors:g}", -host.processors, weak=-CPUS_WEAK, unfit=-0.5,
+        "processors",
+        f"{host.processors:g}",
+        -host.processors,
+        weak=-CPUS_WEAK,
+        unfit=-0.5,
         reason="a node uses one, and a second one for syncs and compactions",
     )
     yield judged(
-        "speed", f"{host.steps:.0f} million steps a second", -host.steps,
-        weak=-STEPS_WEAK, unfit=-STEPS_WEAK / 10,
+        "speed",
+        f"{host.steps:.0f} million steps a second",
+        -host.steps,
+        weak=-STEPS_WEAK,
+        unfit=-STEPS_WEAK / 10,
         reason="a node serves less than half of the documented load",
     )
     yield _built(host.python_build)
     yield judged(
-        "memory", "unknown" if host.memory == math.inf else _size(host.memory), -host.memory,
-        weak=-MEMORY_WEAK, unfit=-MEMORY_UNFIT,
+        "memory",
+        "unknown" if host.memory == math.inf else _size(host.memory),
+        -host.memory,
+        weak=-MEMORY_WEAK,
+        unfit=-MEMORY_UNFIT,
         reason="a node with much data needs 300 MB, and the system some to cache its tables",
     )
     yield judged(
-        "clock rate", f"off by {100 * host.drift:.3f} %", host.drift, weak=DRIFT_UNFIT, unfit=DRIFT_UNFIT,
+        "clock rate",
+        f"off by {100 * host.drift:.3f} %",
+        host.drift,
+        weak=DRIFT_UNFIT,
+        unfit=DRIFT_UNFIT,
         reason="leases need clocks that agree to 2 %: correct the time service",
     )
     yield judged(
-        "clock", f"{host.clock_us:.2f} µs to read", host.clock_us, weak=CLOCK_WEAK_US, unfit=math.inf,
+        "clock",
+        f"{host.clock_us:.2f} µs to read",
+        host.clock_us,
+        weak=CLOCK_WEAK_US,
+        unfit=math.inf,
         reason="choose a faster clock source, such as tsc or kvm-clock",
     )
     clients = max(host.files - FILES_RESERVED, host.files / 4)
     yield judged(
-        "open files", "no limit" if host.files == math.inf else f"{host.files:.0f}", -clients,
-        weak=-CLIENTS_WEAK, unfit=0,
+        "open files",
+        "no limit" if host.files == math.inf else f"{host.files:.0f}",
+        -clients,
+        weak=-CLIENTS_WEAK,
+        unfit=0,
         reason=f"they allow {clients:.0f} clients: raise the hard limit, such as LimitNOFILE of systemd",
     )
 
@@ -190,8 +225,11 @@ def _synced(times: Sequence[float]) -> Finding:
         return Finding("disk sync", "not measured", "unfit", "the disk has no space left: free some")
     usual, slow = percentiles(times)
     return judged(
-        "disk sync", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow,
-        weak=SYNC_WEAK_MS, unfit=SYNC_UNFIT_MS,
+        "disk sync",
+        f"{usual:.2f} ms, 99th percentile {slow:.2f} ms",
+        slow,
+        weak=SYNC_WEAK_MS,
+        unfit=SYNC_UNFIT_MS,
         reason="every write waits for it: use a local SSD that nothing else writes to",
     )
 

@@ -139,14 +139,22 @@ def _node_of(first: NodeConfig, number: int, count: int) -> NodeConfig:
     advertised = tuple((moved(one), space) for one, space in first.etcd_settings.advertise)
     members = first.cluster[first.name], *first.cluster.values(), *first.join
     return replace(
-        first, name=name, data=directory_of(first.data, number), listen=first.listen and moved(first.listen),
-        advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
-        admin=first.admin and moved(first.admin), health=None,
-        grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
+        first,
+        name=name,
+        data=directory_of(first.data, number),
+        listen=first.listen and moved(first.listen),
+        advertise=moved(first.advertise),
+        peer=first.peer and moved(first.peer),
+        admin=first.admin and moved(first.admin),
+        health=None,
+        grpc=first.grpc and moved(first.grpc),
+        etcd=tuple((moved(one), space) for one, space in first.etcd),
         etcd_settings=replace(first.etcd_settings, advertise=advertised),
         # With the first node's address it finds its cluster even after the host's addresses have changed.
-        cluster={**first.cluster, name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)),
-        spare=False, engine=replace(first.engine, leaves=number > count),
+        cluster={**first.cluster, name: moved(first.cluster[first.name])},
+        join=tuple(dict.fromkeys(members)),
+        spare=False,
+        engine=replace(first.engine, leaves=number > count),
     )
 
 
@@ -171,7 +179,9 @@ def _check(first: NodeConfig, count: int) -> None:
 
 @asynccontextmanager
 async def answering(
-    address: tuple[str, int] | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]],
+    address: tuple[str, int] | None,
+    hosts: Sequence[str],
+    problems: Callable[[], dict[str, str]],
     warnings: Callable[[], dict[str, str]] = dict,
 ) -> AsyncIterator[None]:
     """Serves ``--health`` during the block, in a process that runs no node itself. ``hosts``: the host's
@@ -268,7 +278,8 @@ class _Host:
         """Set once the first node serves. It has made ``DIR`` then, and the cluster has not replaced it."""
         self._ready: Final = trio.Event()
         self._waits: Final = {
-            process_name(first.name, number): _STARTING for number in numbers
+            process_name(first.name, number): _STARTING
+            for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
         }
         """The unmet condition of each node; empty if it serves. New nodes join in the background, and count
@@ -313,8 +324,8 @@ class _Host:
                     return
                 if is_kept(directory):
                     log.error(
-                        foreign_store(directory) or
-                        f"{directory} stays, and its process does not run: the cluster has replaced its "
+                        foreign_store(directory)
+                        or f"{directory} stays, and its process does not run: the cluster has replaced its "
                         "node, but it may have the last copy of a group. If `quorate status --replicas` "
                         "succeeds, empty it and restart; otherwise `quorate recover` reads it"
                     )

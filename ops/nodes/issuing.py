@@ -162,9 +162,15 @@ def _builder(
 
 def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not signs_certificates, key_cert_sign=signs_certificates,
-        crl_sign=signs_certificates, content_commitment=False, key_encipherment=False,
-        data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
+        digital_signature=not signs_certificates,
+        key_cert_sign=signs_certificates,
+        crl_sign=signs_certificates,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
     )
 
 
@@ -201,8 +207,13 @@ def _paths(directory: Path, name: str) -> tuple[Path, Path]:
 
 
 def _write(
-    directory: Path, name: str, key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate,
-    hosts: tuple[str, ...], *, force: bool,
+    directory: Path,
+    name: str,
+    key: ec.EllipticCurvePrivateKey,
+    certificate: x509.Certificate,
+    hosts: tuple[str, ...],
+    *,
+    force: bool,
 ) -> Issued:
     """Writes a certificate and its key. Replaces existing files only with ``force``."""
     encoded = key.private_bytes(

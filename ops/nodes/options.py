@@ -82,8 +82,13 @@ class Option(Parameter):
     """
 
     def __init__(
-        self, metavar: str | None = None, *, parse: Parser | None = None, sets: str = "",
-        default: object = None, only: Literal["raft", "database"] | None = None,
+        self,
+        metavar: str | None = None,
+        *,
+        parse: Parser | None = None,
+        sets: str = "",
+        default: object = None,
+        only: Literal["raft", "database"] | None = None,
     ) -> None:
         super().__init__(metavar=metavar)
         self.parse: Final = parse
@@ -206,9 +211,9 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
         Whole | None, Option(parse=_positive, sets="NodeConfig.clients_per_address")
     ] = None
     """Client connections from one address at a time. Default: nine tenths of all that the node takes."""
-    clients_per_user: Annotated[
-        Whole | None, Option(parse=_positive, sets="NodeConfig.clients_per_user")
-    ] = None
+    clients_per_user: Annotated[Whole | None, Option(parse=_positive, sets="NodeConfig.clients_per_user")] = (
+        None
+    )
     """The same for the connections with a certificate of one user."""
     cache_mib: Annotated[Whole | None, Option(parse=up_to(CACHE_MIB_MAX), default=CACHE_MIB_DEFAULT)] = None
     """Memory for the node's caches in MiB, for all groups together. Default: 96."""
@@ -239,7 +244,8 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
         """Keyword arguments for ``target``, from the given options that set its fields. Raises Failure."""
         prefix = f"{target.__name__}."
         return {
-            option.sets.removeprefix(prefix): self.parsed(name) for name, option in DECLARED.items()
+            option.sets.removeprefix(prefix): self.parsed(name)
+            for name, option in DECLARED.items()
             if option.sets.startswith(prefix) and getattr(self, name) is not None
         }
 

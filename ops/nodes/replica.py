@@ -178,7 +178,11 @@ class Replica:
         await self._running().wait_ready()
 
     def client(
-        self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
+        self,
+        *,
+        session_timeout: float = 10.0,
+        namespace: str = "",
+        name: str | None = None,
         tracing: float | None = None,
     ) -> AbstractAsyncContextManager[Client]:
         """A client like that of :func:`quorate.connect`. It uses no network for groups that this node leads.
@@ -196,9 +200,7 @@ class Replica:
         return f"<replica {self.name} at {self._config.data}>"
 
 
-def checked_config(
-    config: ReplicaConfig | str | os.PathLike[str]
-) -> tuple[NodeConfig, logs.Level | None]:
+def checked_config(config: ReplicaConfig | str | os.PathLike[str]) -> tuple[NodeConfig, logs.Level | None]:
     """The node's configuration and its log level. Raises ValueError if ``config`` is invalid."""
     try:
         options = _options(config) if isinstance(config, ReplicaConfig) else read_file(Path(config))
@@ -218,7 +220,10 @@ def _options(config: ReplicaConfig) -> Options:
     labels, tls = given.pop("labels"), given.pop("tls") or Tls()
     given.update(
         label=None if labels is None else [f"{name}={value}" for name, value in labels.items()],
-        machine=list(given.pop("machines")), tls_cert=tls.cert, tls_key=tls.key, tls_ca=tls.ca,
+        machine=list(given.pop("machines")),
+        tls_cert=tls.cert,
+        tls_key=tls.key,
+        tls_ca=tls.ca,
     )
     paths = {name: os.fspath(value) for name, value in given.items() if isinstance(value, os.PathLike)}
     return Options(**given | paths)

@@ -59,7 +59,10 @@ def _lost_ppm() -> int:
 
 
 async def run(
-    settings: Settings, *, until_eof: bool, served: Callable[[], Awaitable[None]] | None = None,
+    settings: Settings,
+    *,
+    until_eof: bool,
+    served: Callable[[], Awaitable[None]] | None = None,
     waits_for_supervisor: Callable[[RunningNode], str] | None = None,
 ) -> int:
     """Runs the node until a signal, or with ``until_eof`` until standard input ends. Returns the exit code.

@@ -111,7 +111,10 @@ class Proxy:
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the proxy's own certificate and token."""
         return attach(
-            self._url.addresses, session_timeout=timeout_s, name=name, **self._identity,
+            self._url.addresses,
+            session_timeout=timeout_s,
+            name=name,
+            **self._identity,
             namespace=self._url.namespace if namespace is None else namespace,
             tell=lambda outage: log.warning(str(outage)),
         )

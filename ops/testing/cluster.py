@@ -239,9 +239,7 @@ class Cluster:
         """A client for threads, as :func:`quorate.blocking.connect` returns it."""
         from quorate.router.blocking.client import client_of
 
-        attach = partial(
-            self.client, session_timeout=session_timeout, namespace=namespace, name=name
-        )
+        attach = partial(self.client, session_timeout=session_timeout, namespace=namespace, name=name)
         return client_of(attach, namespace)
 
     def end_session(self, client: Client | blocking.Client) -> None:
@@ -314,9 +312,19 @@ class Cluster:
             peers = [_reserve(resources) for _ in names]
             members = ",".join(f"{name}={peer}" for name, peer in zip(names, peers, strict=True))
             self.nodes = tuple(
-                Node(name, {**self._options, "name": name, "data": str(directory / name), "listen": client,
-                            "peer": peer, "cluster": members,
-                            **({"grpc": _reserve(resources)} if self._grpc else {})}, directory)
+                Node(
+                    name,
+                    {
+                        **self._options,
+                        "name": name,
+                        "data": str(directory / name),
+                        "listen": client,
+                        "peer": peer,
+                        "cluster": members,
+                        **({"grpc": _reserve(resources)} if self._grpc else {}),
+                    },
+                    directory,
+                )
                 for name, client, peer in zip(names, clients, peers, strict=True)
             )
             for node in self.nodes:
@@ -361,10 +369,16 @@ def _reserve(resources: ExitStack, port: int = 0) -> str:
 
 
 def cluster(
-    nodes: int = 3, *, groups: int = 4, replicas: int | None = None,
-    leaders: Literal["spread", "together"] = "spread", directory: str | os.PathLike[str] | None = None,
-    log_level: Literal["debug", "info", "warning", "error"] = "info", machines: Sequence[str] = (),
-    grpc: bool = False, port: int | None = None,
+    nodes: int = 3,
+    *,
+    groups: int = 4,
+    replicas: int | None = None,
+    leaders: Literal["spread", "together"] = "spread",
+    directory: str | os.PathLike[str] | None = None,
+    log_level: Literal["debug", "info", "warning", "error"] = "info",
+    machines: Sequence[str] = (),
+    grpc: bool = False,
+    port: int | None = None,
 ) -> Cluster:
     """A real cluster for the length of a ``with`` or ``async with`` block, each node in its own process::
 
@@ -393,7 +407,10 @@ def cluster(
     if port is not None and (isinstance(port, bool) or not isinstance(port, int) or not 0 <= port <= last):
         raise ValueError(f"port is {port!r}; give an int from 1 to {last}, or None for free ports")
     options: dict[str, str | int | list[str]] = {
-        "groups": groups, "leaders": leaders, "log-level": log_level, "machine": list(machines),
+        "groups": groups,
+        "leaders": leaders,
+        "log-level": log_level,
+        "machine": list(machines),
     }
     if replicas is not None:
         options["replicas"] = replicas

@@ -132,9 +132,19 @@ class Caller:
     ) -> Answer:
         self._sequence += 1
         command = Command(
-            session_id=self.id, number=self.session, slot=_SLOT, epoch=_EPOCH, sequence=self._sequence,
-            acknowledged=self._sequence - 1, primitive=primitive, partition=0, type=type, op=op,
-            exceptions=(), args=args, body=body,
+            session_id=self.id,
+            number=self.session,
+            slot=_SLOT,
+            epoch=_EPOCH,
+            sequence=self._sequence,
+            acknowledged=self._sequence - 1,
+            primitive=primitive,
+            partition=0,
+            type=type,
+            op=op,
+            exceptions=(),
+            args=args,
+            body=body,
         )
         return self._machine._apply(what, encode_command(command))
 
@@ -181,8 +191,16 @@ class TestedMachine:
         args: list[Any] = [machine_name(self.kind), self.kind.VERSION, query]
         body = encode_value(list(arguments))
         record = Query(
-            slot=_SLOT, epoch=_EPOCH, primitive=self._primitive, partition=0, type=MachineMachine.TYPE,
-            op=QueryOp.ASK, read=Read.LINEARIZABLE, bound=0, args=args, body=body,
+            slot=_SLOT,
+            epoch=_EPOCH,
+            primitive=self._primitive,
+            partition=0,
+            type=MachineMachine.TYPE,
+            op=QueryOp.ASK,
+            read=Read.LINEARIZABLE,
+            bound=0,
+            args=args,
+            body=body,
         )
         with self._counted.counting(), _showing_causes():
             answers = [replica.applier.query(record, self._now_ms) for replica in self._replicas]

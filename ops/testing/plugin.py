@@ -108,18 +108,14 @@ def _client_fixture(item: pytest.Item) -> str:
 
 
 @pytest.fixture
-async def _quorate_async_client(
-    quorate_cluster: Cluster, quorate_namespace: str
-) -> AsyncIterator[Client]:
+async def _quorate_async_client(quorate_cluster: Cluster, quorate_namespace: str) -> AsyncIterator[Client]:
     """For pytest-trio and anyio's plugin, which run set-up and tear-down in one task."""
     async with quorate_cluster.client(namespace=quorate_namespace) as client:
         yield client
 
 
 @pytest.fixture
-def _quorate_blocking_client(
-    quorate_cluster: Cluster, quorate_namespace: str
-) -> Iterator[blocking.Client]:
+def _quorate_blocking_client(quorate_cluster: Cluster, quorate_namespace: str) -> Iterator[blocking.Client]:
     with quorate_cluster.blocking_client(namespace=quorate_namespace) as client:
         yield client
 

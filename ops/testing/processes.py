@@ -37,7 +37,9 @@ class Launcher:
         with theirs:
             self._process: Final = subprocess.Popen(
                 [sys.executable, "-P", "-m", "quorate.ops.testing.launcher"],
-                stdin=theirs.fileno(), stdout=self._errors, stderr=self._errors,
+                stdin=theirs.fileno(),
+                stdout=self._errors,
+                stderr=self._errors,
                 process_group=0,  # Ctrl-C at the terminal is for the tests.
             )
         self._number = 0

@@ -137,8 +137,16 @@ class _LooseScope:
     inside the generator, and never a reader that does something else."""
 
     __slots__ = (
-        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_kept", "_outer",
-        "_port", "_task",
+        "_canceller",
+        "_delivering",
+        "_generator",
+        "_held",
+        "_is_following",
+        "_is_open",
+        "_kept",
+        "_outer",
+        "_port",
+        "_task",
     )
 
     def __init__(self, generator: FrameType | None, port: ClientPort | None, held: object) -> None:

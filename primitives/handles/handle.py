@@ -164,8 +164,16 @@ class ClientPort(Protocol):
         """Looks the name up again at its next use."""
 
     def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        deferred: bool = False,
+        carry_on: bool = False,
     ) -> Awaitable[Answer]:
         """Executes a command, and first creates the primitive if it does not exist. The answer's code is OK
         or CONDITION. Await the result at once: the command may have started already.
@@ -181,15 +189,28 @@ class ClientPort(Protocol):
         """
 
     def query(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, read: ReadLevel | None = None,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        read: ReadLevel | None = None,
     ) -> Awaitable[Answer | None]:
         """Answers a query with the code OK or CONDITION, or with None if the primitive does not exist.
         ``read`` None means :data:`LINEARIZABLE`. Await the result at once."""
 
     def watch(
-        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
-        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        self,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> WatchPort:
         """The primitive's events after the position ``after``, or from now on. ``key`` or ``prefix``, both
@@ -280,8 +301,15 @@ class Handle(Taking):
     __slots__ = ("_codec", "_port", "_read", "_ref")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        config: bytes | None = None, read: ReadLevel = LINEARIZABLE, codec: Codec = PLAIN,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        partitions: int | None = None,
+        config: bytes | None = None,
+        read: ReadLevel = LINEARIZABLE,
+        codec: Codec = PLAIN,
     ) -> None:
         self._port: Final = port
         self._codec: Final = codec

@@ -103,8 +103,17 @@ class Held(Taking):
     :meta private:
     """
 
-    __slots__ = ("_guard", "_holds_lease", "_lease", "_port", "_reason", "_ref", "_released", "_scope",
-                 "token")
+    __slots__ = (
+        "_guard",
+        "_holds_lease",
+        "_lease",
+        "_port",
+        "_reason",
+        "_ref",
+        "_released",
+        "_scope",
+        "token",
+    )
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
         self._port: Final = port

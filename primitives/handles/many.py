@@ -52,12 +52,32 @@ class Walk(Paged[T]):
     the first partition, and ``most`` limits the number of items. ``given`` are arguments before these.
     """
 
-    __slots__ = ("_after", "_are_small", "_given", "_left", "_made", "_op", "_partitions", "_port", "_read",
-                 "_ref", "_values")
+    __slots__ = (
+        "_after",
+        "_are_small",
+        "_given",
+        "_left",
+        "_made",
+        "_op",
+        "_partitions",
+        "_port",
+        "_read",
+        "_ref",
+        "_values",
+    )
 
     def __init__(
-        self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *, values: bool,
-        read: ReadLevel, after: bytes = b"", most: int | None = None, given: tuple[Any, ...] = (),
+        self,
+        port: ClientPort,
+        ref: Reference,
+        op: int,
+        made: Callable[[bytes, bytes], T],
+        *,
+        values: bool,
+        read: ReadLevel,
+        after: bytes = b"",
+        most: int | None = None,
+        given: tuple[Any, ...] = (),
     ) -> None:
         super().__init__()
         self._port: Final = port
@@ -113,12 +133,29 @@ class Merge(AsyncIterator[T]):
     :class:`Walk`.
     """
 
-    __slots__ = ("_descending", "_heads", "_left", "_made", "_op", "_pages", "_port", "_read", "_ref",
-                 "_turning")
+    __slots__ = (
+        "_descending",
+        "_heads",
+        "_left",
+        "_made",
+        "_op",
+        "_pages",
+        "_port",
+        "_read",
+        "_ref",
+        "_turning",
+    )
 
     def __init__(
-        self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *,
-        descending: bool, read: ReadLevel, most: int | None = None,
+        self,
+        port: ClientPort,
+        ref: Reference,
+        op: int,
+        made: Callable[[bytes, bytes], T],
+        *,
+        descending: bool,
+        read: ReadLevel,
+        most: int | None = None,
     ) -> None:
         self._port: Final = port
         self._ref: Final = ref
@@ -267,7 +304,12 @@ async def fetch_many(
 
 
 async def send_many(
-    port: ClientPort, ref: Reference, op: int, keys: Sequence[bytes], values: Sequence[bytes], *,
+    port: ClientPort,
+    ref: Reference,
+    op: int,
+    keys: Sequence[bytes],
+    values: Sequence[bytes],
+    *,
     first: int | None = None,
 ) -> list[Answer]:
     """Executes the command ``op`` with ``[first, key, length, ...]`` and the values as body, as often as

@@ -125,12 +125,32 @@ class Ranges(AsyncIterator[Page[T]]):
     one. Then all pages show the same revision.
     """
 
-    __slots__ = ("_bounds", "_left", "_made", "_port", "_position", "_read", "_ref", "_reverse", "_revision",
-                 "_turning", "_values")
+    __slots__ = (
+        "_bounds",
+        "_left",
+        "_made",
+        "_port",
+        "_position",
+        "_read",
+        "_ref",
+        "_reverse",
+        "_revision",
+        "_turning",
+        "_values",
+    )
 
     def __init__(
-        self, port: ClientPort, ref: Reference, made: Callable[[bytes, bytes], T], bounds: Bounds, *,
-        values: bool, limit: int | None, reverse: bool, read: ReadLevel, revision: int | None = None,
+        self,
+        port: ClientPort,
+        ref: Reference,
+        made: Callable[[bytes, bytes], T],
+        bounds: Bounds,
+        *,
+        values: bool,
+        limit: int | None,
+        reverse: bool,
+        read: ReadLevel,
+        revision: int | None = None,
     ) -> None:
         if limit is not None and type(limit) is not int:
             raise TypeError(f"limit is an int, not {type(limit).__name__}")
@@ -185,9 +205,7 @@ class Ranges(AsyncIterator[Page[T]]):
         return Page(tuple([self._made(*row) for row in rows]), self._position)
 
     async def _ask(self, partition: int, args: list[Any]) -> Answer:
-        answer = await self._port.query(
-            self._ref, QueryOp.RANGE, args, partition=partition, read=self._read
-        )
+        answer = await self._port.query(self._ref, QueryOp.RANGE, args, partition=partition, read=self._read)
         if answer is None:
             raise self._deleted()
         return answer
@@ -289,7 +307,12 @@ async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None
 
 
 async def append(
-    port: ClientPort, ref: Reference, prefix: str | bytes, more: list[Any], body: bytes = b"", *,
+    port: ClientPort,
+    ref: Reference,
+    prefix: str | bytes,
+    more: list[Any],
+    body: bytes = b"",
+    *,
     deferred: bool = False,
 ) -> bytes:
     """Sets an entry with a generated key, and returns that. ``more`` are the arguments after the number.

@@ -55,8 +55,22 @@ class RunningStep:
     """A step whose method has begun. Implements ``gathering.GatheredStep``."""
 
     __slots__ = (
-        "_arguments", "_coroutine", "_failure", "_gathering", "_given", "_index", "_method", "_options",
-        "_port", "asked", "error", "has_more", "is_overtaken", "part", "ref", "result",
+        "_arguments",
+        "_coroutine",
+        "_failure",
+        "_gathering",
+        "_given",
+        "_index",
+        "_method",
+        "_options",
+        "_port",
+        "asked",
+        "error",
+        "has_more",
+        "is_overtaken",
+        "part",
+        "ref",
+        "result",
     )
 
     def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:

@@ -48,13 +48,32 @@ class Watch(Generic[V]):
     the same client inside the loop.
     """
 
-    __slots__ = ("_filter", "_listing", "_made", "_port", "_prefix", "_progress", "_ready", "_ref", "_shape",
-                 "_stream")
+    __slots__ = (
+        "_filter",
+        "_listing",
+        "_made",
+        "_port",
+        "_prefix",
+        "_progress",
+        "_ready",
+        "_ref",
+        "_shape",
+        "_stream",
+    )
 
     def __init__(
-        self, port: ClientPort, ref: Reference, shape: EventShape, *, key: bytes | None = None,
-        prefix: bytes | None = None, position: Position | None = None, initial: bool = False,
-        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        port: ClientPort,
+        ref: Reference,
+        shape: EventShape,
+        *,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
         stream: Callable[..., WatchPort] | None = None,
     ) -> None:
         """``key`` or ``prefix``, encoded, filter the events. ``stream`` opens the events in place of the
@@ -82,7 +101,12 @@ class Watch(Generic[V]):
         self._progress: Final = progress
         self._ready: deque[Event[V]] = deque()
         self._stream: Final = (stream or port.watch)(
-            ref, after=position, key=key, prefix=prefix, previous=previous, progress=progress,
+            ref,
+            after=position,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
         self._made: Final = {**KIND_NAMES, **shape.kinds}
@@ -206,8 +230,11 @@ class Watch(Generic[V]):
             return Event(KIND_NAMES[PROGRESS])
         shape = self._shape
         return Event(
-            self._made.get(kind, f"kind {kind}"), shape.key(key) if key else None,
-            shape.value(value) if value else None, shape.value(previous) if previous else None, revision,
+            self._made.get(kind, f"kind {kind}"),
+            shape.key(key) if key else None,
+            shape.value(value) if value else None,
+            shape.value(previous) if previous else None,
+            revision,
             partition,
         )
 
@@ -234,7 +261,12 @@ class PinnedHandle(WatchedHandle, Generic[V]):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
@@ -250,8 +282,14 @@ class KeyedHandle(WatchedHandle, Generic[V]):
     __slots__ = ()
 
     def watch(
-        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
-        initial: bool = False, previous: bool = False, progress: bool = False,
+        self,
+        key: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
@@ -271,8 +309,12 @@ class KeyedHandle(WatchedHandle, Generic[V]):
         """
         return self._watch(
             key=None if key is None else encode_key(key),
-            prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
-            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            prefix=None if prefix is None else encode_key(prefix),
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
         )
 
 

@@ -145,13 +145,20 @@ class Applier:
     """
 
     def __init__(
-        self, group: GroupId, rows: Rows, machines: Mapping[int, Machine], *,
-        limits: ApplierLimits = ApplierLimits(), levels: Levels | None = None,
+        self,
+        group: GroupId,
+        rows: Rows,
+        machines: Mapping[int, Machine],
+        *,
+        limits: ApplierLimits = ApplierLimits(),
+        levels: Levels | None = None,
         budget: CacheBudget | None = None,
     ) -> None:
         self.group: Final = group
         self._tables: Final = Tables(
-            rows, rows_a_command_max=limits.rows_a_command_max, cache_bytes_max=limits.cache_bytes_max,
+            rows,
+            rows_a_command_max=limits.rows_a_command_max,
+            cache_bytes_max=limits.cache_bytes_max,
             budget=budget,
         )
         self._alone_bytes_max: Final = limits.cache_bytes_max if budget is None else None
@@ -190,12 +197,21 @@ class Applier:
             self._context, self._tables, self.session_table, self._histories, self.comparing
         )
         self._ending: Final = Ending(
-            self.session_table, self._instances, self._tables, rows_max=limits.rows_a_command_max,
-            execution=self._execution, slots=slots,
+            self.session_table,
+            self._instances,
+            self._tables,
+            rows_max=limits.rows_a_command_max,
+            execution=self._execution,
+            slots=slots,
         )
         self._deleting: Final = Deleting(
-            self._execution, self.session_table, self._instances, self._histories, self._tables,
-            owned=self._owned, rows_max=limits.rows_a_command_max,
+            self._execution,
+            self.session_table,
+            self._instances,
+            self._histories,
+            self._tables,
+            owned=self._owned,
+            rows_max=limits.rows_a_command_max,
         )
         self._draining: Final = Draining(
             self._execution, self.session_table, self._instances, self._tables, self._deleting
@@ -203,8 +219,13 @@ class Applier:
         self._idling: Final = Idling(self._execution, self._instances, self._tables, slots)
         transactions = Transactions(self._execution, self._instances, self._tables)
         self._commands: Final = Commands(
-            self._execution, self.session_table, self._instances, slots, transactions=transactions,
-            draining=self._draining, answers_stored_max=limits.answers_stored_max,
+            self._execution,
+            self.session_table,
+            self._instances,
+            slots,
+            transactions=transactions,
+            draining=self._draining,
+            answers_stored_max=limits.answers_stored_max,
         )
         self.deletions: Final = self._deleting.due
         """Primitives whose deletion must continue, with their partitions. The group's leader removes them.
@@ -217,10 +238,17 @@ class Applier:
         starts their leases and removes them. Not replicated."""
         self._applied = Applied([], [], [], [], [])
         self._appliers: Final[dict[type, Callable[[Any], bytes | None]]] = {
-            Register: self._register, EndSession: self._end_session,
-            Expire: self._end_session, Fire: self._fire, Marker: self._marker, Open: self._open,
-            Internal: self._internal, Delete: self._deleting.delete,
-            FinishDeletion: self._deleting.deleted, Close: self._close, Compare: self.comparing.compare,
+            Register: self._register,
+            EndSession: self._end_session,
+            Expire: self._end_session,
+            Fire: self._fire,
+            Marker: self._marker,
+            Open: self._open,
+            Internal: self._internal,
+            Delete: self._deleting.delete,
+            FinishDeletion: self._deleting.deleted,
+            Close: self._close,
+            Compare: self.comparing.compare,
         }
 
     # -- reading the state ---------------------------------------------------------------------------------
@@ -254,8 +282,8 @@ class Applier:
 
     @property
     def has_compared(self) -> bool:
-        """Whether the group is known to have machines of users, whose replicas are compared. Not replicated.
-        """
+        """Whether the group is known to have machines of users, whose replicas are compared. Not
+        replicated."""
         return self._instances.has_compared or self._timers.is_first_apart
 
     @property
@@ -342,11 +370,17 @@ class Applier:
 
     @property
     def is_unused(self) -> bool:
-        """Whether its flushed rows have everything that it knows, and neither sessions nor watches need it.
-        """
+        """Whether its flushed rows have everything that it knows, and neither sessions nor watches need
+        it."""
         return not (
-            self._alive or self.deletions or self.closed or self._histories.watched or self.slots.frozen
-            or self.arrived or self.comparing.due or self.comparing.stopped
+            self._alive
+            or self.deletions
+            or self.closed
+            or self._histories.watched
+            or self.slots.frozen
+            or self.arrived
+            or self.comparing.due
+            or self.comparing.stopped
             or (self._moves is not None and self._moves.is_exporting)
         )
 
@@ -364,8 +398,14 @@ class Applier:
         moves = self._moves
         if moves is None:
             moves = self._moves = Moves(
-                self._rows, self._tables, self.slots, self.session_table, instances=self._instances,
-                histories=self._histories, context=self._context, arrived=self.arrived,
+                self._rows,
+                self._tables,
+                self.slots,
+                self.session_table,
+                instances=self._instances,
+                histories=self._histories,
+                context=self._context,
+                arrived=self.arrived,
             )
         return moves
 

@@ -190,8 +190,16 @@ def lookup_id_query(slot: SlotId, epoch: int, revision: int) -> Query:
 
 def _query(slot: SlotId, epoch: int, op: int, args: list[Any]) -> Query:
     return Query(
-        slot, epoch, CATALOG_ID, partition=0, type=Type.CATALOG, op=op, read=Read.LINEARIZABLE, bound=0,
-        args=args, body=b"",
+        slot,
+        epoch,
+        CATALOG_ID,
+        partition=0,
+        type=Type.CATALOG,
+        op=op,
+        read=Read.LINEARIZABLE,
+        bound=0,
+        args=args,
+        body=b"",
     )
 
 

@@ -70,12 +70,29 @@ from quorate.primitives.wire.transaction_records import APPLIED
 class Commands:
     """Deduplicates a group's commands, and passes the new ones to the state machines."""
 
-    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_instances",
-                 "_older_max", "_original", "_sessions", "_transactions")
+    __slots__ = (
+        "_alive",
+        "_answers_stored_max",
+        "_draining",
+        "_epochs",
+        "_execution",
+        "_instances",
+        "_older_max",
+        "_original",
+        "_sessions",
+        "_transactions",
+    )
 
     def __init__(
-        self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots, *,
-        transactions: Transactions, draining: Draining, answers_stored_max: int,
+        self,
+        execution: Execution,
+        sessions: SessionTable,
+        instances: Instances,
+        slots: Slots,
+        *,
+        transactions: Transactions,
+        draining: Draining,
+        answers_stored_max: int,
     ) -> None:
         self._transactions: Final = transactions
         self._draining: Final = draining
@@ -95,8 +112,21 @@ class Commands:
         unused. After ``ANSWERS_FULL`` its acknowledgements still count. ``FORGOTTEN`` means that the command
         was applied and acknowledged.
         """
-        (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
-         args, body) = command
+        (
+            session_id,
+            number,
+            slot,
+            epoch,
+            sequence,
+            acknowledged,
+            primitive,
+            partition,
+            type_,
+            op,
+            exceptions,
+            args,
+            body,
+        ) = command
         # The leader's check of the epoch is not enough: a FREEZE may have entered the log before the command.
         if self._original.get(slot) == epoch:  # The slot never moved, so the client has this group's number.
             session = self._alive.get(number)
@@ -163,8 +193,21 @@ class Commands:
         whole batch. When the answers exceed ``BATCH_ANSWER_BYTES_MAX``, the rest is ``ANSWERS_FULL``, and the
         client sends it again.
         """
-        (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
-         arguments, bodies) = batch
+        (
+            session_id,
+            number,
+            slot,
+            epoch,
+            sequence,
+            acknowledged,
+            primitive,
+            partition,
+            type_,
+            op,
+            exceptions,
+            arguments,
+            bodies,
+        ) = batch
         if self._epochs.get(slot) != epoch:
             return self._refusal(Code.WRONG_SLOT)
         session = self._sessions.of_client(slot, session_id, number)
@@ -225,7 +268,13 @@ class Commands:
         return encode_batch_answer(answers)
 
     def _at_once(
-        self, instance: Instance | None, type: int, number: int, sequence: int, op: int, args: list[Any],
+        self,
+        instance: Instance | None,
+        type: int,
+        number: int,
+        sequence: int,
+        op: int,
+        args: list[Any],
         body: bytes,
     ) -> bytes:
         """Executes a command of a batch."""

@@ -104,7 +104,8 @@ class Comparing:
     def alarms(self) -> list[Stopped]:
         """The stopped machines that the group still has."""
         return [
-            stopped for key, stopped in self.stopped.items()
+            stopped
+            for key, stopped in self.stopped.items()
             if key[0] in self._owned and self._instances.find(key) is not None
         ]
 
@@ -242,7 +243,9 @@ class Comparing:
         if found is None:
             digests = unpack(row[_STATE.size :])
             found = Stopped(
-                self._name(instance), instance.config.decode(errors="replace"), differences(digests),
+                self._name(instance),
+                instance.config.decode(errors="replace"),
+                differences(digests),
                 _STATE.unpack_from(row)[2],
             )
             self.stopped[instance.key] = found

@@ -86,8 +86,7 @@ class HostContext(CatalogContext):
     )
 
     def __init__(
-        self, tables: Tables, slots: Slots, sessions: SessionTable, instances: Instances,
-        histories: Histories,
+        self, tables: Tables, slots: Slots, sessions: SessionTable, instances: Instances, histories: Histories
     ) -> None:
         self._tables: Final = tables
         self._slots: Final = slots
@@ -398,7 +397,10 @@ class HostContext(CatalogContext):
             self.instance = before
 
     def open_partition(
-        self, key: tuple[int, PrimitiveId, int], machine: Machine, config: bytes,
+        self,
+        key: tuple[int, PrimitiveId, int],
+        machine: Machine,
+        config: bytes,
         remains: Sequence[bytes] = (),
     ) -> None:
         """Creates a partition, and calls its state machine's ``opened`` and, for the remains of deleted ones,

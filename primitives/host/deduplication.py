@@ -61,8 +61,22 @@ class _Run:
 class DeduplicationTable:
     """The deduplication table of a session in a slot. It changes only when a command is applied."""
 
-    __slots__ = ("_below", "_in_runs", "_rows", "_runs", "_saved", "_single", "dirty", "floor",
-                 "is_loaded", "last", "pending", "removed", "session", "slot")
+    __slots__ = (
+        "_below",
+        "_in_runs",
+        "_rows",
+        "_runs",
+        "_saved",
+        "_single",
+        "dirty",
+        "floor",
+        "is_loaded",
+        "last",
+        "pending",
+        "removed",
+        "session",
+        "slot",
+    )
 
     def __init__(self, rows: Rows, session: int, slot: int) -> None:
         self._rows: Final = rows

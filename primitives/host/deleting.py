@@ -55,12 +55,27 @@ _DONE: Final = 4
 class Deleting:
     """Deletes partitions of a group and cleans up after them. ``owned`` has the group's slots."""
 
-    __slots__ = ("_execution", "_histories", "_instances", "_owned", "_rows_max", "_sessions", "_tables",
-                 "due")
+    __slots__ = (
+        "_execution",
+        "_histories",
+        "_instances",
+        "_owned",
+        "_rows_max",
+        "_sessions",
+        "_tables",
+        "due",
+    )
 
     def __init__(
-        self, execution: Execution, sessions: SessionTable, instances: Instances, histories: Histories,
-        tables: Tables, *, owned: Mapping[int, int], rows_max: int,
+        self,
+        execution: Execution,
+        sessions: SessionTable,
+        instances: Instances,
+        histories: Histories,
+        tables: Tables,
+        *,
+        owned: Mapping[int, int],
+        rows_max: int,
     ) -> None:
         self._execution: Final = execution
         self._sessions: Final = sessions

@@ -43,7 +43,11 @@ class Draining:
     __slots__ = ("_deleting", "_execution", "_instances", "_sessions", "_tables")
 
     def __init__(
-        self, execution: Execution, sessions: SessionTable, instances: Instances, tables: Tables,
+        self,
+        execution: Execution,
+        sessions: SessionTable,
+        instances: Instances,
+        tables: Tables,
         deleting: Deleting,
     ) -> None:
         self._execution: Final = execution

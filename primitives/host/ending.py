@@ -31,8 +31,14 @@ class Ending:
     __slots__ = ("_execution", "_instances", "_rows_max", "_sessions", "_slots", "_tables")
 
     def __init__(
-        self, sessions: SessionTable, instances: Instances, tables: Tables, *, rows_max: int,
-        execution: Execution, slots: Slots,
+        self,
+        sessions: SessionTable,
+        instances: Instances,
+        tables: Tables,
+        *,
+        rows_max: int,
+        execution: Execution,
+        slots: Slots,
     ) -> None:
         self._slots: Final = slots
         self._sessions: Final = sessions

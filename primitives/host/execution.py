@@ -39,7 +39,11 @@ class Execution:
     __slots__ = ("_comparing", "_histories", "_sessions", "_tables", "context", "deferred")
 
     def __init__(
-        self, context: HostContext, tables: Tables, sessions: SessionTable, histories: Histories,
+        self,
+        context: HostContext,
+        tables: Tables,
+        sessions: SessionTable,
+        histories: Histories,
         comparing: Comparing,
     ) -> None:
         self._comparing: Final = comparing

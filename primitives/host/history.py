@@ -152,8 +152,19 @@ class Histories:
     """The histories of a group. :attr:`collected` gets the events of the targets in ``watched``, which is not
     replicated."""
 
-    __slots__ = ("_age_ms", "_bytes_high", "_bytes_max", "_count_high", "_count_max", "_dirty", "_kept",
-                 "_slice", "_tables", "collected", "watched")
+    __slots__ = (
+        "_age_ms",
+        "_bytes_high",
+        "_bytes_max",
+        "_count_high",
+        "_count_max",
+        "_dirty",
+        "_kept",
+        "_slice",
+        "_tables",
+        "collected",
+        "watched",
+    )
 
     def __init__(self, tables: Tables, limits: HistoryLimits, rows_a_command_max: int) -> None:
         self._tables: Final = tables
@@ -223,9 +234,7 @@ class Histories:
         """Arms the timer of the next slice that the state machine asked for."""
         timers.arm(log_time_ms, HOST_TARGET, bytes((HostTimer.TRIM, kind)) + target + position)
 
-    def trim(
-        self, history: History, timers: Timers, kind: int, log_time_ms: int, until: bytes = b""
-    ) -> None:
+    def trim(self, history: History, timers: Timers, kind: int, log_time_ms: int, until: bytes = b"") -> None:
         """Handles a due timer: removes a slice, and arms the next timer. ``until`` is what follows in the
         payload if the state machine asked for it: the last revision to remove, or see ``_BEFORE``."""
         if kind == _REPLACED:

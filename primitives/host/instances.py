@@ -24,13 +24,28 @@ class Instance:
     """A partition of a primitive, with its state machine and tables."""
 
     __slots__ = (
-        "_digests", "_numbered", "_tables", "config", "history", "is_compared", "key", "machine", "moved",
-        "target", "type",
+        "_digests",
+        "_numbered",
+        "_tables",
+        "config",
+        "history",
+        "is_compared",
+        "key",
+        "machine",
+        "moved",
+        "target",
+        "type",
     )
 
     def __init__(
-        self, tables: Tables, key: Target, machine: Machine, type: int, config: bytes,
-        moved: MovedSlot | None, digests: BufferedTable | None = None,
+        self,
+        tables: Tables,
+        key: Target,
+        machine: Machine,
+        type: int,
+        config: bytes,
+        moved: MovedSlot | None,
+        digests: BufferedTable | None = None,
     ) -> None:
         self._tables: Final = tables
         self._numbered: Final[list[BufferedTable | None]] = []

@@ -72,35 +72,53 @@ _NAMESPACE: Final = Name("namespace", is_namespace=True)
 _NAME: Final = Name("name")
 _TYPE: Final = Number("type", 0, 255)
 
-_SESSION: Final = Operations({
-    SessionOp.NOOP: Operation("NOOP", space=Space.FREES),
-    SessionOp.WITHDRAW: Operation("WITHDRAW", Number("sequence", 1), space=Space.FREES),
-    SessionOp.CANCEL: Operation("CANCEL", space=Space.FREES),
-    SessionOp.JOIN: Operation("JOIN", Number("incarnation", 1), space=Space.FREES, level=LEVEL_OF_HOLDS),
-    SessionOp.ATTEND: Operation(
-        "ATTEND", deferred=True, by_holder=True, space=Space.NEEDED, level=LEVEL_OF_HOLDS
-    ),
-    SessionOp.LET_GO: Operation("LET_GO", space=Space.FREES, level=LEVEL_OF_HOLDS),
-}, {})
-_CATALOG: Final = Operations({
-    CatalogOp.CREATE: _Create(
-        "CREATE", _NAMESPACE, _NAME, _TYPE, Number("partitions", 0, PARTITIONS_MAX, or_none=True),
-        Boolean("has configuration"), body=Body.CONFIGURATION, deferred=True, space=Space.TAKES,
-    ),
-    CatalogOp.DELETE: Operation("DELETE", _NAMESPACE, _NAME, _TYPE, deferred=True, space=Space.FREES),
-    # Its reply is never deferred, but like such a command it needs a record of its own, and can be withdrawn.
-    CatalogOp.TRANSACT: Operation(
-        "TRANSACT", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX, deferred=True, space=Space.NEEDED,
-        level=LEVEL_OF_TRANSACTIONS,
-    ),
-}, {
-    CatalogOp.LOOKUP: Operation("LOOKUP", _NAMESPACE, _NAME),
-    CatalogOp.LOOKUP_ID: Operation("LOOKUP_ID", Number("revision")),
-    CatalogOp.NAME: Operation("NAME", Number("revision")),
-    CatalogOp.LIST: Operation(
-        "LIST", Text("namespace"), Text("prefix"), Text("after"), Number("limit", 1), _TYPE
-    ),
-})
+_SESSION: Final = Operations(
+    {
+        SessionOp.NOOP: Operation("NOOP", space=Space.FREES),
+        SessionOp.WITHDRAW: Operation("WITHDRAW", Number("sequence", 1), space=Space.FREES),
+        SessionOp.CANCEL: Operation("CANCEL", space=Space.FREES),
+        SessionOp.JOIN: Operation("JOIN", Number("incarnation", 1), space=Space.FREES, level=LEVEL_OF_HOLDS),
+        SessionOp.ATTEND: Operation(
+            "ATTEND", deferred=True, by_holder=True, space=Space.NEEDED, level=LEVEL_OF_HOLDS
+        ),
+        SessionOp.LET_GO: Operation("LET_GO", space=Space.FREES, level=LEVEL_OF_HOLDS),
+    },
+    {},
+)
+_CATALOG: Final = Operations(
+    {
+        CatalogOp.CREATE: _Create(
+            "CREATE",
+            _NAMESPACE,
+            _NAME,
+            _TYPE,
+            Number("partitions", 0, PARTITIONS_MAX, or_none=True),
+            Boolean("has configuration"),
+            body=Body.CONFIGURATION,
+            deferred=True,
+            space=Space.TAKES,
+        ),
+        CatalogOp.DELETE: Operation("DELETE", _NAMESPACE, _NAME, _TYPE, deferred=True, space=Space.FREES),
+        # Its reply is never deferred, but like such a command it needs a record of its own, and can be
+        # withdrawn.
+        CatalogOp.TRANSACT: Operation(
+            "TRANSACT",
+            body=Body.VALUE,
+            body_bytes_max=REQUEST_BYTES_MAX,
+            deferred=True,
+            space=Space.NEEDED,
+            level=LEVEL_OF_TRANSACTIONS,
+        ),
+    },
+    {
+        CatalogOp.LOOKUP: Operation("LOOKUP", _NAMESPACE, _NAME),
+        CatalogOp.LOOKUP_ID: Operation("LOOKUP_ID", Number("revision")),
+        CatalogOp.NAME: Operation("NAME", Number("revision")),
+        CatalogOp.LIST: Operation(
+            "LIST", Text("namespace"), Text("prefix"), Text("after"), Number("limit", 1), _TYPE
+        ),
+    },
+)
 
 _MACHINES: Final = {type_: machine for type_, machine in machines().items() if type_ > Type.SYSTEM}
 OPERATIONS: Final[Mapping[int, Operations]] = {
@@ -117,11 +135,13 @@ NAMES: Final[Mapping[int, str]] = {
 
 _COMMANDS: Final = {
     type_ << 8 | op: operation
-    for type_, described in OPERATIONS.items() for op, operation in described.commands.items()
+    for type_, described in OPERATIONS.items()
+    for op, operation in described.commands.items()
 }
 _QUERIES: Final = {
     type_ << 8 | op: operation
-    for type_, described in OPERATIONS.items() for op, operation in described.queries.items()
+    for type_, described in OPERATIONS.items()
+    for op, operation in described.queries.items()
 }
 
 
@@ -178,10 +198,14 @@ def _lies_together(args: list[Any]) -> bool:
     return len(args) > 1 and type(args[1]) is str and SEPARATOR in args[1]
 
 
-_LATER: Final = frozenset({
-    key for key, operation in _COMMANDS.items()
-    if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > LEVEL_MIN
-} | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE})
+_LATER: Final = frozenset(
+    {
+        key
+        for key, operation in _COMMANDS.items()
+        if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > LEVEL_MIN
+    }
+    | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE}
+)
 """The commands that may need more than the lowest level, numbered as in ``_COMMANDS``."""
 
 

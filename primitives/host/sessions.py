@@ -184,12 +184,21 @@ class Registration(NamedTuple):
 class SessionTable:
     """All sessions of a group."""
 
-    __slots__ = ("_by_id", "_dirty", "_dirty_dedups", "_ended_counts", "_gone", "_rows", "_sessions_max",
-                 "alive", "answer_bytes", "ending", "moved")
+    __slots__ = (
+        "_by_id",
+        "_dirty",
+        "_dirty_dedups",
+        "_ended_counts",
+        "_gone",
+        "_rows",
+        "_sessions_max",
+        "alive",
+        "answer_bytes",
+        "ending",
+        "moved",
+    )
 
-    def __init__(
-        self, tables: Tables, rows: Rows, sessions_max: int, moved: dict[int, SlotSessions]
-    ) -> None:
+    def __init__(self, tables: Tables, rows: Rows, sessions_max: int, moved: dict[int, SlotSessions]) -> None:
         self._rows: Final = rows
         self._sessions_max: Final = sessions_max
         self._ended_counts: Final = tables.host_table(host_prefix(GROUP_SLOT, HostTable.ENDED_COUNT))

@@ -65,8 +65,22 @@ class DueTimer(NamedTuple):
 class Slots:
     """The slots of a group, with their timers."""
 
-    __slots__ = ("_firsts", "_parked", "_queue", "_rows", "_tables", "changed", "epochs",
-                 "frozen", "gone", "moved", "original", "sessions", "timers", "version")
+    __slots__ = (
+        "_firsts",
+        "_parked",
+        "_queue",
+        "_rows",
+        "_tables",
+        "changed",
+        "epochs",
+        "frozen",
+        "gone",
+        "moved",
+        "original",
+        "sessions",
+        "timers",
+        "version",
+    )
 
     def __init__(self, tables: Tables, rows: Rows, timers_made: int, version: int) -> None:
         self.version = version

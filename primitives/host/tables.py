@@ -102,10 +102,28 @@ class Tables:
     generations, and the older one is dropped as a whole.
     """
 
-    __slots__ = ("_allowed", "_budget", "_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max",
-                 "_old_bytes", "_rows", "_rows_left", "_rows_max", "_saved_bytes", "_scans_left",
-                 "_scans_max", "_tables", "_young_bytes", "bytes", "failure", "object_bytes",
-                 "undo")
+    __slots__ = (
+        "_allowed",
+        "_budget",
+        "_cache_bytes_max",
+        "_caching",
+        "_dirty",
+        "_host_left",
+        "_host_max",
+        "_old_bytes",
+        "_rows",
+        "_rows_left",
+        "_rows_max",
+        "_saved_bytes",
+        "_scans_left",
+        "_scans_max",
+        "_tables",
+        "_young_bytes",
+        "bytes",
+        "failure",
+        "object_bytes",
+        "undo",
+    )
 
     def __init__(
         self, rows: Rows, *, rows_a_command_max: int, cache_bytes_max: int, budget: CacheBudget | None = None
@@ -353,8 +371,18 @@ class BufferedTable(machine.Table):
     """Ordered rows, bytes to bytes, under one prefix."""
 
     __slots__ = (
-        "_gap", "_gap_below", "_gap_bytes", "_index", "_old", "_swept", "_tables", "_version", "_young",
-        "is_host", "overlay", "prefix",
+        "_gap",
+        "_gap_below",
+        "_gap_bytes",
+        "_index",
+        "_old",
+        "_swept",
+        "_tables",
+        "_version",
+        "_young",
+        "is_host",
+        "overlay",
+        "prefix",
     )
 
     def __init__(self, tables: Tables, prefix: bytes, *, is_host: bool) -> None:
@@ -619,9 +647,7 @@ class BufferedTable(machine.Table):
             if key > last and value is not None:
                 yield key, value
 
-    def _ahead(
-        self, start: bytes, end: bytes | None, cursor: bytes | None, reverse: bool
-    ) -> Iterator[bytes]:
+    def _ahead(self, start: bytes, end: bytes | None, cursor: bytes | None, reverse: bool) -> Iterator[bytes]:
         """Iterates over the overlay's keys that a scan at ``cursor`` has not reached."""
         if not self.overlay:
             return iter(())

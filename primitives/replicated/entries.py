@@ -201,8 +201,15 @@ def has_revision(row: bytes, revision: int) -> bool:
 
 
 def write(
-    ctx: Context, at: bytes, meta: bytes, old: bytes | None, value: bytes, ttl_ms: int, *,
-    bound: bool = False, keeps_members: bool = False,
+    ctx: Context,
+    at: bytes,
+    meta: bytes,
+    old: bytes | None,
+    value: bytes,
+    ttl_ms: int,
+    *,
+    bound: bool = False,
+    keeps_members: bool = False,
 ) -> None:
     """Sets the entry, whose row was ``old``. It lives for ``ttl_ms`` of log time; with 0 forever or, if
     ``bound``, as long as the session of the command. ``keeps_members``: those that it counts stay."""

@@ -32,7 +32,9 @@ GRANTS_A_REVISION: Final = 256
 GRANT: Final = struct.Struct(">QQ")
 """The key of a grant: the session's number and the token."""
 PAGE: Final = Operation(
-    "PAGE", Bytes("after", GRANT.size, GRANT.size, or_none=True), Number("rows", 1, PAGE_ROWS_MAX),
+    "PAGE",
+    Bytes("after", GRANT.size, GRANT.size, or_none=True),
+    Number("rows", 1, PAGE_ROWS_MAX),
     Boolean("with contents"),
 )
 _STATE: Final = struct.Struct(">QQQI")

@@ -74,14 +74,23 @@ _NUMBERED: Final = b"number"
 OVERFLOW: Final[Result] = (Code.OVERFLOW, b"all numbers of generated keys are used up")
 
 POP: Final = Operation(
-    "POP", _START, _END, Boolean("last"), space=Space.FREES,
+    "POP",
+    _START,
+    _END,
+    Boolean("last"),
+    space=Space.FREES,
     doc="Removes the first entry of the range, or with `last` the last one",
     answer="a page with the entry. CONDITION: there is none; with a byte in the answer, entries of ended"
     " sessions are being removed: ask again",
 )
 NUMBER: Final = Operation("NUMBER", space=Space.TAKES, answer="a new number, u64")
 RANGE: Final = Operation(
-    "RANGE", _START, _END, Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents"), Boolean("reverse"),
+    "RANGE",
+    _START,
+    _END,
+    Number("rows", 1, PAGE_ROWS_MAX),
+    Boolean("with contents"),
+    Boolean("reverse"),
     answer="a page of entries in order",
 )
 
@@ -100,14 +109,18 @@ class Prefix(Key):
 
 _NUMBER: Final = Number("number", 0, NUMBER_MAX)
 APPEND_ENTRY: Final = Operation(
-    "APPEND", Prefix(), _NUMBER, Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION), Flags(Flag.SESSION),
-    body=Body.VALUE, space=Space.TAKES,
+    "APPEND",
+    Prefix(),
+    _NUMBER,
+    Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION),
+    Flags(Flag.SESSION),
+    body=Body.VALUE,
+    space=Space.TAKES,
     doc="Body: the value",
     answer="the new key. CONDITION: the entry exists",
 )
 APPEND_ELEMENT: Final = Operation(
-    "APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES,
-    answer="the new element. CONDITION: it was there",
+    "APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES, answer="the new element. CONDITION: it was there"
 )
 
 

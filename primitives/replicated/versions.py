@@ -129,8 +129,8 @@ def add_lost(row: bytes, last: int, first: int) -> bytes:
 
 
 def lost(row: bytes, revision: int) -> int | None:
-    """The last revision that was left when ``revision`` was lost; None if it was not lost. ``row``: ``LOST``.
-    """
+    """The last revision that was left when ``revision`` was lost; None if it was not lost. ``row``:
+    ``LOST``."""
     for at in range(0, len(row), 16):
         last = int(U64.unpack_from(row, at)[0])
         if last < revision < U64.unpack_from(row, at + 8)[0]:
@@ -178,7 +178,12 @@ def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
 
 
 def between(
-    view: View, start: bytes, end: bytes, revision: int = 0, *, reverse: bool = False,
+    view: View,
+    start: bytes,
+    end: bytes,
+    revision: int = 0,
+    *,
+    reverse: bool = False,
     passing: Passing | None = None,
 ) -> Iterator[Row]:
     """Iterates over the entries from ``start`` to before ``end`` (empty: to the last) at a revision (0: now),
@@ -325,7 +330,8 @@ def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
     """The revision at which the entry was removed with a range; 0: it was not."""
     for removal in removals:
         if (
-            row[:EVENT_ID_BYTES] < removal.event_id and removal.start <= key
+            row[:EVENT_ID_BYTES] < removal.event_id
+            and removal.start <= key
             and (not removal.end or key < removal.end)
         ):
             return revision_of(removal.event_id)
@@ -363,9 +369,7 @@ def put(
     ctx.table(ENTRIES).put(key, event_id + head)
 
 
-def delete(
-    ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, head: bytes = b""
-) -> None:
+def delete(ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, head: bytes = b"") -> None:
     """Removes an existing entry and emits an event of ``kind``, with ``head`` as its value."""
     ctx.emit(kind, key, head, previous=row[:EVENT_ID_BYTES])
     _end(ctx, key, row, ctx.revision, is_replaced=True)

@@ -49,7 +49,29 @@ ERROR_CHARS_MAX: Final = 200
 """The part of cbor2's message that is passed on: it may repeat its input."""
 
 _KNOWN_TAGS: Final = (
-    0, 1, 2, 3, 4, 5, 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 1004, 43000, 55799,
+    0,
+    1,
+    2,
+    3,
+    4,
+    5,
+    25,
+    28,
+    29,
+    30,
+    35,
+    36,
+    37,
+    52,
+    54,
+    100,
+    256,
+    258,
+    260,
+    261,
+    1004,
+    43000,
+    55799,
 )
 """The tags that cbor2 decodes without calling ``tag_hook``. A test looks for new ones."""
 
@@ -94,7 +116,10 @@ _ENVELOPE_SCALARS: Final = frozenset((int, bytes, str, type(None), bool, float))
 _PLAIN: Final = frozenset((bytes, str, type(None), bool, float))
 """Types of values that need no further check."""
 _EXACT: Final[tuple[tuple[Any, Any], ...]] = (
-    (str, str.__str__), (int, int.__int__), (bytes, bytes.__bytes__), (float, float.__float__),
+    (str, str.__str__),
+    (int, int.__int__),
+    (bytes, bytes.__bytes__),
+    (float, float.__float__),
 )
 """How to get the content of a subclass's instance. ``str()`` would give the name of an enum's member."""
 _CONTAINERS: Final[Any] = (list, dict)
@@ -228,16 +253,24 @@ def _decode(data: bytes, tags: dict[int, Any], depth: int, indefinite: bool = Fa
     try:
         if _MARK not in data:
             item, mark = loads(
-                b"\x82" + data + _MARK_ITEM, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth,
-                allow_indefinite=indefinite, allow_duplicate_keys=False,
+                b"\x82" + data + _MARK_ITEM,
+                tag_hook=_refuse,
+                semantic_decoders=tags,
+                max_depth=depth,
+                allow_indefinite=indefinite,
+                allow_duplicate_keys=False,
             )
             if mark == _MARK:
                 return item
         else:
             stream = BytesIO(data)
             item = CBORDecoder(
-                stream, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth - 1,
-                allow_indefinite=indefinite, allow_duplicate_keys=False,
+                stream,
+                tag_hook=_refuse,
+                semantic_decoders=tags,
+                max_depth=depth - 1,
+                allow_indefinite=indefinite,
+                allow_duplicate_keys=False,
             ).decode()
             if stream.tell() == len(data):
                 return item

@@ -80,7 +80,13 @@ class Number(Argument):
     __slots__ = ("least", "most", "not_with", "only_with", "or_none")
 
     def __init__(
-        self, name: str, least: int = 0, most: int = INT_MAX, *, or_none: bool = False, only_with: int = 0,
+        self,
+        name: str,
+        least: int = 0,
+        most: int = INT_MAX,
+        *,
+        or_none: bool = False,
+        only_with: int = 0,
         not_with: int = 0,
     ) -> None:
         super().__init__(name, f"an integer from {least} to {most}{' or null' if or_none else ''}")
@@ -249,8 +255,8 @@ class Body:
 
 
 class Space:
-    """The effect of a command on free disk space, and on quotas of keys or bytes. Each command declares it.
-    """
+    """The effect of a command on free disk space, and on quotas of keys or bytes. Each command declares
+    it."""
 
     UNSAID: Final = 0
     """Only queries may leave it at that. A command would be refused like one that takes space."""
@@ -280,17 +286,54 @@ class Operation:
     ``docs/reference/operations.generated.md``.
     """
 
-    __slots__ = ("_flags_at", "_lengths_at", "_original_count", "_related", "_shortest", "answer",
-                 "arguments", "body", "body_bytes_max", "by_holder", "compares", "counts", "deferred", "doc",
-                 "each", "key_at", "key_step", "later_level", "least", "level", "most", "name", "optional",
-                 "replaces", "space")
+    __slots__ = (
+        "_flags_at",
+        "_lengths_at",
+        "_original_count",
+        "_related",
+        "_shortest",
+        "answer",
+        "arguments",
+        "body",
+        "body_bytes_max",
+        "by_holder",
+        "compares",
+        "counts",
+        "deferred",
+        "doc",
+        "each",
+        "key_at",
+        "key_step",
+        "later_level",
+        "least",
+        "level",
+        "most",
+        "name",
+        "optional",
+        "replaces",
+        "space",
+    )
 
     def __init__(
-        self, name: str, *arguments: Argument, optional: int = 0, each: tuple[Argument, ...] = (),
-        least: int = 0, most: int = 0, body: int = Body.NOTHING, body_bytes_max: int = VALUE_BYTES_MAX,
-        compares: int = 0, space: int = Space.UNSAID, replaces: int = 0, deferred: bool = False,
-        by_holder: bool = False, level: int = LEVEL_MIN, later: tuple[Argument, ...] = (),
-        later_level: int = LEVEL_MIN, doc: str = "", answer: str = "",
+        self,
+        name: str,
+        *arguments: Argument,
+        optional: int = 0,
+        each: tuple[Argument, ...] = (),
+        least: int = 0,
+        most: int = 0,
+        body: int = Body.NOTHING,
+        body_bytes_max: int = VALUE_BYTES_MAX,
+        compares: int = 0,
+        space: int = Space.UNSAID,
+        replaces: int = 0,
+        deferred: bool = False,
+        by_holder: bool = False,
+        level: int = LEVEL_MIN,
+        later: tuple[Argument, ...] = (),
+        later_level: int = LEVEL_MIN,
+        doc: str = "",
+        answer: str = "",
     ) -> None:
         self.doc: Final = doc
         self.answer: Final = answer
@@ -317,8 +360,11 @@ class Operation:
         self.compares: Final = compares
         flags = [at for at, argument in enumerate(arguments) if isinstance(argument, Flags)]
         self._flags_at: Final = flags[0] if flags else -1
-        related = [at for at, argument in enumerate(arguments)
-                   if isinstance(argument, Number) and (argument.only_with or argument.not_with)]
+        related = [
+            at
+            for at, argument in enumerate(arguments)
+            if isinstance(argument, Number) and (argument.only_with or argument.not_with)
+        ]
         self._related: Final = tuple(related)
         keys = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Key)]
         self.key_at: Final = keys[0] if keys else -1
@@ -471,14 +517,29 @@ class Operations:
     ``doc``: what applies to several operations, as Markdown.
     """
 
-    __slots__ = ("_once", "commands", "doc", "has_capacity", "has_class", "level", "partitioned", "queries",
-                 "takes_space")
+    __slots__ = (
+        "_once",
+        "commands",
+        "doc",
+        "has_capacity",
+        "has_class",
+        "level",
+        "partitioned",
+        "queries",
+        "takes_space",
+    )
 
     def __init__(
-        self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
-        partitioned: bool = False, has_capacity: bool = False, has_class: bool = False,
+        self,
+        commands: Mapping[int, Operation],
+        queries: Mapping[int, Operation],
+        *,
+        partitioned: bool = False,
+        has_capacity: bool = False,
+        has_class: bool = False,
         level: int = LEVEL_MIN,
-        once: Collection[int] | None = None, doc: str = "",
+        once: Collection[int] | None = None,
+        doc: str = "",
     ) -> None:
         self.doc: Final = doc
         self._once: Final = None if once is None else frozenset(once)

@@ -372,8 +372,20 @@ class MoveProgress(NamedTuple):
 
 
 Record = (
-    Command | CommandBatch | Register | EndSession | Expire | Fire | Marker | Open | Internal | Delete
-    | FinishDeletion | Close | Move | Compare
+    Command
+    | CommandBatch
+    | Register
+    | EndSession
+    | Expire
+    | Fire
+    | Marker
+    | Open
+    | Internal
+    | Delete
+    | FinishDeletion
+    | Close
+    | Move
+    | Compare
 )
 
 
@@ -408,8 +420,16 @@ def command_head(session_id: bytes, number: int, slot: int, epoch: int) -> bytes
 
 
 def join_command(
-    head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
-    exceptions: tuple[int, ...], args: bytes, body: bytes,
+    head: bytes,
+    sequence: int,
+    acknowledged: int,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    exceptions: tuple[int, ...],
+    args: bytes,
+    body: bytes,
 ) -> bytes:
     """Encodes a command from encoded arguments of at most ``ARGUMENT_BYTES_MAX`` and a ``head`` of
     :func:`command_head`."""
@@ -418,8 +438,14 @@ def join_command(
 
 
 def _rest(
-    sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
-    exceptions: tuple[int, ...], last: int,
+    sequence: int,
+    acknowledged: int,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    exceptions: tuple[int, ...],
+    last: int,
 ) -> bytes:
     """Encodes the rest of a header and the exceptions; ``last`` is the last field."""
     rest = _COMMAND_REST.pack(
@@ -429,8 +455,16 @@ def _rest(
 
 
 def join_batch(
-    head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
-    exceptions: tuple[int, ...], args: list[bytes], bodies: list[bytes],
+    head: bytes,
+    sequence: int,
+    acknowledged: int,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    exceptions: tuple[int, ...],
+    args: list[bytes],
+    bodies: list[bytes],
 ) -> bytes:
     """Encodes a batch of up to ``BATCH_COMMANDS_MAX`` commands, like :func:`join_command`."""
     count = len(args)
@@ -442,15 +476,30 @@ def join_batch(
 
 
 def join_query(
-    slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
-    args: bytes, body: bytes,
+    slot: int,
+    epoch: int,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    read: int,
+    bound: int,
+    args: bytes,
+    body: bytes,
 ) -> bytes:
     """Encodes a query from encoded arguments of at most ``ARGUMENT_BYTES_MAX``."""
     return query_header(slot, epoch, primitive, partition, type, op, read, bound, len(args)) + args + body
 
 
 def query_header(
-    slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
+    slot: int,
+    epoch: int,
+    primitive: PrimitiveId,
+    partition: int,
+    type: int,
+    op: int,
+    read: int,
+    bound: int,
     args_bytes: int,
 ) -> bytes:
     """Encodes what a query has in front of its arguments."""
@@ -516,7 +565,12 @@ def encode_marker(record: Marker) -> bytes:
 def encode_open(record: Open) -> bytes:
     """Encodes the creation of a partition."""
     header = OPEN_HEADER.pack(
-        Kind.OPEN, record.slot, record.primitive[0], record.primitive[1], record.partition, record.type,
+        Kind.OPEN,
+        record.slot,
+        record.primitive[0],
+        record.primitive[1],
+        record.partition,
+        record.type,
         record.asked,
     )
     return header + record.config
@@ -640,11 +694,24 @@ def _with_header(kind: Any, data: bytes, end: int, args: object, body: object) -
     exceptions: tuple[int, ...] = ()
     if end > COMMAND_HEADER_BYTES:
         exceptions = tuple([u64_at(data, at) for at in range(COMMAND_HEADER_BYTES, end, 8)])
-    return tuple.__new__(kind, (
-        data[1:17], u64_at(data, 17), u16_at(data, 25), u32_at(data, 27), u64_at(data, 31), u64_at(data, 39),
-        _primitive_id(data[47:57]), u16_at(data, 57), data[TYPE_AT], data[TYPE_AT + 1], exceptions, args,
-        body,
-    ))
+    return tuple.__new__(
+        kind,
+        (
+            data[1:17],
+            u64_at(data, 17),
+            u16_at(data, 25),
+            u32_at(data, 27),
+            u64_at(data, 31),
+            u64_at(data, 39),
+            _primitive_id(data[47:57]),
+            u16_at(data, 57),
+            data[TYPE_AT],
+            data[TYPE_AT + 1],
+            exceptions,
+            args,
+            body,
+        ),
+    )
 
 
 def decode_query(data: bytes) -> Query:
@@ -659,10 +726,21 @@ def decode_query(data: bytes) -> Query:
         args = unpack(data[QUERY_HEADER_BYTES:end])
     except ValueError as error:
         raise BadRecord(f"not a query: {error}") from error
-    return tuple.__new__(Query, (
-        u16_at(data, 1), u32_at(data, 3), _primitive_id(data[7:17]), u16_at(data, 17), data[19], data[20],
-        data[_READ_AT], u64_at(data, 22), args, data[end:],
-    ))
+    return tuple.__new__(
+        Query,
+        (
+            u16_at(data, 1),
+            u32_at(data, 3),
+            _primitive_id(data[7:17]),
+            u16_at(data, 17),
+            data[19],
+            data[20],
+            data[_READ_AT],
+            u64_at(data, 22),
+            args,
+            data[end:],
+        ),
+    )
 
 
 def decode_record(data: bytes) -> Record:

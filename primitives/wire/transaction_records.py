@@ -126,10 +126,24 @@ def decode_outcomes(answer: bytes) -> list[Outcome]:
 def as_command(transaction: Command, part: Part) -> Command:
     """The command that a call of a transaction would be if it came alone."""
     slot = transaction.slot
-    return tuple.__new__(Command, (
-        transaction.session_id, transaction.number, slot, transaction.epoch, transaction.sequence, 0,
-        tuple.__new__(PrimitiveId, (slot, part.created)), 0, part.type, part.op, (), part.args, part.body,
-    ))
+    return tuple.__new__(
+        Command,
+        (
+            transaction.session_id,
+            transaction.number,
+            slot,
+            transaction.epoch,
+            transaction.sequence,
+            0,
+            tuple.__new__(PrimitiveId, (slot, part.created)),
+            0,
+            part.type,
+            part.op,
+            (),
+            part.args,
+            part.body,
+        ),
+    )
 
 
 def operation_of(described: Operations, part: Part) -> Operation | None:

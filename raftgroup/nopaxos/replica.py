@@ -57,8 +57,16 @@ class NoPaxosReplica(Ordering):
     __slots__ = ("_state",)
 
     def __init__(
-        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-        applied: Index, config: Config, random: Random, *, unsynced: bool = False,
+        self,
+        replica_id: ReplicaId,
+        membership: Membership,
+        hard_state: HardState,
+        log: LogReader,
+        applied: Index,
+        config: Config,
+        random: Random,
+        *,
+        unsynced: bool = False,
     ) -> None:
         """Takes the same arguments as a Raft replica. It neither leads nor sequences the stored view."""
         self._state: Final = State(

@@ -52,8 +52,15 @@ def submit(s: State, lead: Leading, bytes_max: int) -> None:
         lead.next_submit += 1
     lead.submitted_bytes += size
     m = Message(
-        MessageKind.SUBMIT, s.id, lead.sequencer, s.term, index=previous, commit=lead.first, entries=entries,
-        context=lead.attempt, reject=True,
+        MessageKind.SUBMIT,
+        s.id,
+        lead.sequencer,
+        s.term,
+        index=previous,
+        commit=lead.first,
+        entries=entries,
+        context=lead.attempt,
+        reject=True,
     )
     if lead.sequencer == s.id:
         on_submit(s, m)
@@ -77,15 +84,26 @@ def on_submit(s: State, m: Message) -> None:
         s.term_unsynced = False  # The leader has this replica's report, which left after a sync.
     previous = Index(s.counter or m.commit)
     s.counter = previous + len(m.entries)
-    entries = m.entries if previous == m.index else [
-        Entry(s.term, Index(previous + 1 + at), entry.kind, entry.data) for at, entry in enumerate(m.entries)
-    ]
+    entries = (
+        m.entries
+        if previous == m.index
+        else [
+            Entry(s.term, Index(previous + 1 + at), entry.kind, entry.data)
+            for at, entry in enumerate(m.entries)
+        ]
+    )
     receivers = sorted(members_of(s.membership) | {m.sender, s.id}) if entries else [m.sender]
     bare = [Entry(s.term, entry.index, entry.kind, b"") for entry in entries] if m.reject else entries
     for receiver in receivers:
         ordered = Message(
-            MessageKind.ORDERED, s.id, receiver, s.term, index=previous,
-            entries=bare if receiver == m.sender else entries, hint=Index(m.index + 1), context=m.context,
+            MessageKind.ORDERED,
+            s.id,
+            receiver,
+            s.term,
+            index=previous,
+            entries=bare if receiver == m.sender else entries,
+            hint=Index(m.index + 1),
+            context=m.context,
         )
         if receiver == s.id:
             on_ordered(s, ordered)
@@ -130,10 +148,18 @@ def log_held(s: State) -> None:
 def on_gap_request(s: State, m: Message) -> None:
     """Sends the leader the entries that it lacks, if this log has them."""
     entries = () if s.skipped == UNKNOWN else slice_after(s, m.index)
-    send(s, Message(
-        MessageKind.GAP_REPLY, s.id, m.sender, s.term, index=m.index, entries=entries,
-        hint=Index(m.index + 1 - s.skipped if entries else 0),
-    ))
+    send(
+        s,
+        Message(
+            MessageKind.GAP_REPLY,
+            s.id,
+            m.sender,
+            s.term,
+            index=m.index,
+            entries=entries,
+            hint=Index(m.index + 1 - s.skipped if entries else 0),
+        ),
+    )
 
 
 # --- The leader's gaps --------------------------------------------------------------------------------

@@ -46,8 +46,18 @@ class Member:
     """A replica, as the leader sees it."""
 
     __slots__ = (
-        "active", "context", "copied", "copy_ticks", "id", "is_up", "logged", "match", "needs_snapshot",
-        "repeats", "snapshot", "wants_copy",
+        "active",
+        "context",
+        "copied",
+        "copy_ticks",
+        "id",
+        "is_up",
+        "logged",
+        "match",
+        "needs_snapshot",
+        "repeats",
+        "snapshot",
+        "wants_copy",
     )
 
     def __init__(self, replica: ReplicaId) -> None:
@@ -78,9 +88,25 @@ class Leading:
     """The state of a view's leader."""
 
     __slots__ = (
-        "asked", "attempt", "echo_slot", "echo_ticket", "firm", "first", "gap_ticks", "has_lost", "is_sealed",
-        "members", "next_submit", "next_ticket", "own", "peers", "pending", "sequencer", "stalled_ticks",
-        "stamped", "submitted_bytes",
+        "asked",
+        "attempt",
+        "echo_slot",
+        "echo_ticket",
+        "firm",
+        "first",
+        "gap_ticks",
+        "has_lost",
+        "is_sealed",
+        "members",
+        "next_submit",
+        "next_ticket",
+        "own",
+        "peers",
+        "pending",
+        "sequencer",
+        "stalled_ticks",
+        "stamped",
+        "submitted_bytes",
     )
 
     def __init__(self, own: ReplicaId, members: list[ReplicaId], sequencer: ReplicaId, first: Index) -> None:
@@ -122,14 +148,41 @@ class State(CommonState):
     """Everything that a replica knows. ``term`` is its view, and ``vote`` that view's leader."""
 
     __slots__ = (
-        "acknowledge", "agreed", "counter", "failures", "fetched", "fetched_until", "held", "held_bytes",
-        "hurry", "is_fetching", "leader_last", "leading", "matched", "newest", "opened_in", "reports",
-        "rewrite", "shunned", "skipped", "source", "ticks", "trusted", "writes",
+        "acknowledge",
+        "agreed",
+        "counter",
+        "failures",
+        "fetched",
+        "fetched_until",
+        "held",
+        "held_bytes",
+        "hurry",
+        "is_fetching",
+        "leader_last",
+        "leading",
+        "matched",
+        "newest",
+        "opened_in",
+        "reports",
+        "rewrite",
+        "shunned",
+        "skipped",
+        "source",
+        "ticks",
+        "trusted",
+        "writes",
     )
 
     def __init__(
-        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-        applied: Index, config: Config, random: Random, unsynced: bool,
+        self,
+        replica_id: ReplicaId,
+        membership: Membership,
+        hard_state: HardState,
+        log: LogReader,
+        applied: Index,
+        config: Config,
+        random: Random,
+        unsynced: bool,
     ) -> None:
         super().__init__(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced

@@ -35,10 +35,18 @@ def acknowledge(s: State) -> None:
     s.acknowledge = False
     if s.leader != NOBODY:
         has_gap = bool(s.held) or s.leader_last > (s.matched if s.skipped == UNKNOWN else s.log.last)
-        s.messages_after_sync.append(Message(
-            MessageKind.LOGGED, s.id, s.leader, s.term, index=s.log.last, commit=s.matched, reject=has_gap,
-            context=s.skipped + 1,
-        ))
+        s.messages_after_sync.append(
+            Message(
+                MessageKind.LOGGED,
+                s.id,
+                s.leader,
+                s.term,
+                index=s.log.last,
+                commit=s.matched,
+                reject=has_gap,
+                context=s.skipped + 1,
+            )
+        )
 
 
 def trust(s: State, match: Index, commit: Index) -> None:
@@ -129,10 +137,20 @@ def copy(s: State, lead: Leading, p: Member) -> None:
     p.repeats = min(p.repeats + 1, _DOUBLINGS_MAX) if p.match < p.copied else 0
     p.wants_copy, p.copied = False, entries[-1].index
     p.copy_ticks = 1 + ((ticks_to_send(entries) - 1) << p.repeats)
-    send(s, Message(
-        MessageKind.COPY, s.id, p.id, s.term, index=p.match, commit=s.commit, entries=entries,
-        hint=s.log.last, context=s.skipped + 1 if p.copied >= lead.firm else 0,
-    ))
+    send(
+        s,
+        Message(
+            MessageKind.COPY,
+            s.id,
+            p.id,
+            s.term,
+            index=p.match,
+            commit=s.commit,
+            entries=entries,
+            hint=s.log.last,
+            context=s.skipped + 1 if p.copied >= lead.firm else 0,
+        ),
+    )
 
 
 def send_heartbeats(s: State, lead: Leading) -> None:
@@ -142,10 +160,21 @@ def send_heartbeats(s: State, lead: Leading) -> None:
     context = s.reads.newest()
     is_prompt = not context and lead.stalled_ticks <= s.config.heartbeat_ticks
     for p in lead.peers:
-        send(s, Message(
-            MessageKind.HEARTBEAT, s.id, p.id, s.term, index=s.log.last, commit=min(p.match, s.commit),
-            reject=p.active and p.is_up and is_prompt, hint=p.match, context=context, clock=s.clock,
-        ))
+        send(
+            s,
+            Message(
+                MessageKind.HEARTBEAT,
+                s.id,
+                p.id,
+                s.term,
+                index=s.log.last,
+                commit=min(p.match, s.commit),
+                reject=p.active and p.is_up and is_prompt,
+                hint=p.match,
+                context=context,
+                clock=s.clock,
+            ),
+        )
 
 
 def on_heartbeat_reply(s: State, lead: Leading, p: Member, m: Message) -> None:

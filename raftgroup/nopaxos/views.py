@@ -121,10 +121,18 @@ def on_view_request(s: State, m: Message) -> None:
         become_follower(s)
         s.vote = s.trusted = m.sender
         own = own_report(s)
-        s.messages_after_sync.append(Message(
-            MessageKind.VIEW_REPORT, s.id, m.sender, s.term, index=own.last, log_term=own.view,
-            commit=own.commit, hint=own.firm,
-        ))
+        s.messages_after_sync.append(
+            Message(
+                MessageKind.VIEW_REPORT,
+                s.id,
+                m.sender,
+                s.term,
+                index=own.last,
+                log_term=own.view,
+                commit=own.commit,
+                hint=own.firm,
+            )
+        )
 
 
 def on_view_report(s: State, m: Message) -> None:
@@ -183,14 +191,17 @@ def on_fetch(s: State, m: Message) -> None:
     if s.vote == m.sender and s.leader == NOBODY and not is_on_its_way:
         entries = slice_after(s, m.index)
         s.fetched, s.fetched_until = m.index, s.ticks + ticks_to_send(entries)
-        send(s, Message(
-            MessageKind.FETCHED, s.id, m.sender, s.term, index=m.index, commit=s.commit, entries=entries
-        ))
+        send(
+            s,
+            Message(
+                MessageKind.FETCHED, s.id, m.sender, s.term, index=m.index, commit=s.commit, entries=entries
+            ),
+        )
 
 
 def on_fetched(s: State, m: Message) -> None:
-    """Merges a part of a log. A candidate that is too far behind hands the view change to that log's replica.
-    """
+    """Merges a part of a log. A candidate that is too far behind hands the view change to that log's
+    replica."""
     if s.role != Role.CANDIDATE or m.sender != s.source or m.index != s.matched:
         return
     if m.entries and m.entries[0].term >= (s.log.term(m.index) or 0):

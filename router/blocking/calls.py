@@ -51,16 +51,43 @@ class Call:
     """
 
     __slots__ = (
-        "_arguments", "_caller", "_context", "_is_claimed", "_is_withdrawn", "_method", "_options",
-        "_waiting", "_what", "delivery", "enter_span", "error", "finished", "future", "has_begun",
-        "is_given_up", "is_over", "is_taken", "is_withdrawing", "made", "result", "scope", "timeout", "turn",
+        "_arguments",
+        "_caller",
+        "_context",
+        "_is_claimed",
+        "_is_withdrawn",
+        "_method",
+        "_options",
+        "_waiting",
+        "_what",
+        "delivery",
+        "enter_span",
+        "error",
+        "finished",
+        "future",
+        "has_begun",
+        "is_given_up",
+        "is_over",
+        "is_taken",
+        "is_withdrawing",
+        "made",
+        "result",
+        "scope",
+        "timeout",
+        "turn",
         "would_wait",
     )
 
     def __init__(
-        self, method: Callable[..., Awaitable[Any]], arguments: Iterable[Any] = (),
-        options: dict[str, Any] | None = None, *, what: Callable[..., Any] | None = None,
-        made: Callable[[Any], Any] | None = None, timeout: float | None = None, turn: Turn | None = None,
+        self,
+        method: Callable[..., Awaitable[Any]],
+        arguments: Iterable[Any] = (),
+        options: dict[str, Any] | None = None,
+        *,
+        what: Callable[..., Any] | None = None,
+        made: Callable[[Any], Any] | None = None,
+        timeout: float | None = None,
+        turn: Turn | None = None,
     ) -> None:
         """``what`` is the method to name in messages, if it is not ``method``. ``made`` turns the result into
         what the caller gets. With a ``turn``, the call keeps its place among those of its thread."""

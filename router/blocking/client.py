@@ -16,9 +16,15 @@ from quorate.router.tls.certificates import Tls
 
 
 def connect(
-    url: str | None = None, *, session_timeout: float = 10.0, namespace: str | None = None,
-    name: str | None = None, tls: Tls | None = None, token: str | os.PathLike[str] | None = None,
-    plaintext_token: bool = False, tracing: float | None = None,
+    url: str | None = None,
+    *,
+    session_timeout: float = 10.0,
+    namespace: str | None = None,
+    name: str | None = None,
+    tls: Tls | None = None,
+    token: str | os.PathLike[str] | None = None,
+    plaintext_token: bool = False,
+    tracing: float | None = None,
 ) -> Client:
     """Returns a client that all threads of a program can share.
 
@@ -34,8 +40,15 @@ def connect(
     """
     where = os.environ.get(VARIABLE) if url is None else url
     attach = partial(
-        connect_async, where, session_timeout=session_timeout, namespace=namespace, name=name, tls=tls,
-        token=token, plaintext_token=plaintext_token, tracing=tracing,
+        connect_async,
+        where,
+        session_timeout=session_timeout,
+        namespace=namespace,
+        name=name,
+        tls=tls,
+        token=token,
+        plaintext_token=plaintext_token,
+        tracing=tracing,
     )
     attach()  # Raises ValueError now, not at the first call.
     space = parse_url(where or "").namespace if namespace is None else namespace

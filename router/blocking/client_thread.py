@@ -673,7 +673,9 @@ def _load_for_threads() -> None:
     """Imports what the client's thread would import later. A process that is forked in the middle of an
     import has half a module, and a lock that no thread releases."""
     for name in (
-        "anyio._backends._trio", "encodings.idna", "quorate.primitives.handles.transaction",
+        "anyio._backends._trio",
+        "encodings.idna",
+        "quorate.primitives.handles.transaction",
         "quorate.router.client.trio_driver",
     ):
         with suppress(ModuleNotFoundError):  # anyio may rename its module.

@@ -39,8 +39,12 @@ _METHODS: Final = {
 _KINDS: Final = {name: kind for kind, names in _METHODS.items() for name in names.split()}
 _BEGINS_AS: Final = {WAIT: WRITE, LOOK: READ}
 _LONGER: Final = {
-    "etcd": {"put", "put_if_absent", "remove", "replace"}, "list": {"remove"}, "multimap": {"get", "remove"},
-    "sorted_map": {"append"}, "sorted_set": {"append"}, "tree": {"put", "remove"},
+    "etcd": {"put", "put_if_absent", "remove", "replace"},
+    "list": {"remove"},
+    "multimap": {"get", "remove"},
+    "sorted_map": {"append"},
+    "sorted_set": {"append"},
+    "tree": {"put", "remove"},
 }
 """By type: methods with such names that make several requests there."""
 

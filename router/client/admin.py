@@ -126,9 +126,14 @@ class Administrator:
         primitive = PrimitiveId(slot, found.revision)
         slots = [slot_of_partition(shard_map.salt, primitive, at) for at in range(found.partitions)] or [slot]
         return {
-            "name": called, "namespace": space, "type": names().get(found.type, f"type {found.type}"),
-            "id": [slot, found.revision], "created": found.revision, "pinned": not found.partitions,
-            "config": found.config, "deleting": found.deleting,
+            "name": called,
+            "namespace": space,
+            "type": names().get(found.type, f"type {found.type}"),
+            "id": [slot, found.revision],
+            "created": found.revision,
+            "pinned": not found.partitions,
+            "config": found.config,
+            "deleting": found.deleting,
             "partitions": [
                 {"partition": at, "slot": place, "group": shard_map.group(place)}
                 for at, place in enumerate(slots)

@@ -80,7 +80,10 @@ class AsyncioDriver(ClientDriver):
     dial_tcp = staticmethod(_dial_tcp)
 
     def __init__(
-        self, core: SessionCore, dial: Dial = _dial_tcp, clock: Callable[[], int] = boottime_ms,
+        self,
+        core: SessionCore,
+        dial: Dial = _dial_tcp,
+        clock: Callable[[], int] = boottime_ms,
         tell: Tell | None = None,
     ) -> None:
         super().__init__(core, clock, tell)

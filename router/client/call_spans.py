@@ -38,9 +38,13 @@ class CallSpan:
         self._span: Final = span
         self._began_ns: Final = time.time_ns()
         found = span.get_span_context()
-        self._context: Final = b"".join((
-            found.trace_id.to_bytes(16, "big"), found.span_id.to_bytes(8, "big"), bytes((found.trace_flags,)),
-        ))
+        self._context: Final = b"".join(
+            (
+                found.trace_id.to_bytes(16, "big"),
+                found.span_id.to_bytes(8, "big"),
+                bytes((found.trace_flags,)),
+            )
+        )
         self._sent_ns = 0
         self._sends = 0
         self._address = ""
@@ -56,7 +60,9 @@ class CallSpan:
         span = self._span
         if self._sends:
             way = self._tracer.start_span(
-                "send", context=trace.set_span_in_context(span), start_time=self._began_ns,
+                "send",
+                context=trace.set_span_in_context(span),
+                start_time=self._began_ns,
                 attributes={"server.address": self._address, "quorate.sends": self._sends},
             )
             way.end(self._sent_ns)
@@ -93,10 +99,17 @@ class CallTracer:
             return outcome
         found = command if call.kind == CallKind.COMMAND else query
         type_, operation = NAMES[call.type], found(call.type, call.op).name.lower()
-        span = self._tracer.start_span(f"{type_} {operation}", kind=SpanKind.CLIENT, attributes={
-            "db.system.name": "quorate", "db.operation.name": operation, "quorate.type": type_,
-            "db.namespace": call.ref.namespace, "db.collection.name": call.ref.name,
-        })
+        span = self._tracer.start_span(
+            f"{type_} {operation}",
+            kind=SpanKind.CLIENT,
+            attributes={
+                "db.system.name": "quorate",
+                "db.operation.name": operation,
+                "quorate.type": type_,
+                "db.namespace": call.ref.namespace,
+                "db.collection.name": call.ref.name,
+            },
+        )
         if not span.is_recording():
             return outcome
         call.trace = CallSpan(self._tracer, span)

@@ -49,9 +49,15 @@ if TYPE_CHECKING:
 
 
 def connect(
-    url: str | None = None, *, session_timeout: float = 10.0, namespace: str | None = None,
-    name: str | None = None, tls: Tls | None = None, token: str | os.PathLike[str] | None = None,
-    plaintext_token: bool = False, tracing: float | None = None,
+    url: str | None = None,
+    *,
+    session_timeout: float = 10.0,
+    namespace: str | None = None,
+    name: str | None = None,
+    tls: Tls | None = None,
+    token: str | os.PathLike[str] | None = None,
+    plaintext_token: bool = False,
+    tracing: float | None = None,
 ) -> AbstractAsyncContextManager[Client]:
     """Connects to a cluster for the length of an ``async with`` block, under trio or asyncio::
 
@@ -98,18 +104,32 @@ def connect(
     if source is not None:
         source.check_all(where.addresses)
     return attach(
-        where.addresses, session_timeout=session_timeout, namespace=space, name=name, tell=log_outage,
-        credentials=None if files is None else Credentials(with_environment(files)), token=source,
+        where.addresses,
+        session_timeout=session_timeout,
+        namespace=space,
+        name=name,
+        tell=log_outage,
+        credentials=None if files is None else Credentials(with_environment(files)),
+        token=source,
         tracing=tracing,
     )
 
 
 def attach(
-    addresses: Sequence[str], dial: Callable[[str], Awaitable[Any]] | None = None, *,
-    session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
-    clock: Callable[[], int] = boottime_ms, random: Random | None = None, tell: Tell | None = None,
-    credentials: Credentials | None = None, token: TokenSource | None = None,
-    tracing: float | None = None, identity: str = "", is_in_node: bool = False,
+    addresses: Sequence[str],
+    dial: Callable[[str], Awaitable[Any]] | None = None,
+    *,
+    session_timeout: float = 10.0,
+    namespace: str = "",
+    name: str | None = None,
+    clock: Callable[[], int] = boottime_ms,
+    random: Random | None = None,
+    tell: Tell | None = None,
+    credentials: Credentials | None = None,
+    token: TokenSource | None = None,
+    tracing: float | None = None,
+    identity: str = "",
+    is_in_node: bool = False,
 ) -> AbstractAsyncContextManager[Client]:
     """Does the work of :func:`connect`, for nodes at ``addresses`` that ``dial`` connects to: a
     ``trio_driver.Dial`` or ``asyncio_driver.Dial``, by default over TCP, with TLS if there are
@@ -120,8 +140,13 @@ def attach(
     shown = name if name is not None else f"{socket.gethostname()}/{os.getpid()}"
     randomness = SystemRandom() if random is None else random
     core = SessionCore(
-        randomness.randbytes(16), addresses, randomness, name=shown, settings=settings,
-        token=None if token is None else token.token_for, identity=identity or _identity(credentials, token),
+        randomness.randbytes(16),
+        addresses,
+        randomness,
+        name=shown,
+        settings=settings,
+        token=None if token is None else token.token_for,
+        identity=identity or _identity(credentials, token),
     )
 
     def driver() -> ClientDriver:
@@ -171,9 +196,7 @@ def _driver_class() -> type[TrioDriver | AsyncioDriver]:
 class _ClientBlock(AbstractAsyncContextManager["Client"]):
     """The block in which a client is connected, as :func:`connect` returns it."""
 
-    def __init__(
-        self, driver: Callable[[], ClientDriver], namespace: str, tracer: CallTracer | None
-    ) -> None:
+    def __init__(self, driver: Callable[[], ClientDriver], namespace: str, tracer: CallTracer | None) -> None:
         self._driver: Final = driver
         self._namespace: Final = namespace
         self._tracer: Final = tracer
@@ -324,7 +347,11 @@ class Client(Openers):
         return await self._catalog.exists(self._namespace if namespace is None else namespace, name)
 
     def primitives(
-        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
+        self,
+        prefix: str = "",
+        type: str | None = None,
+        *,
+        namespace: str | None = None,
         together: str | None = None,
     ) -> AsyncIterator[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
@@ -374,8 +401,16 @@ class Client(Openers):
     # --- For handles: primitives.handles.handle.ClientPort --------------------------------------------
 
     def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        deferred: bool = False,
+        carry_on: bool = False,
     ) -> Awaitable[Answer]:
         """See ``ClientPort.command``.
 
@@ -384,17 +419,22 @@ class Client(Openers):
         if self.gathering.step is not None:
             return self.gathering.step.command(ref, op, args, body, deferred)
         driver = self._driver
-        call = self._core.command(
-            driver.begin(), ref, op, args, body, key, partition, deferred, carry_on
-        )
+        call = self._core.command(driver.begin(), ref, op, args, body, key, partition, deferred, carry_on)
         outcome: Awaitable[Answer | None] = driver.grant(call) if deferred else driver.outcome(call)
         if self._tracer is not None:
             outcome = self._tracer.follow(call, outcome)
         return outcome  # type: ignore[return-value]  # Commands always have an answer.
 
     def query(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, read: ReadLevel | None = None,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        read: ReadLevel | None = None,
     ) -> Awaitable[Answer | None]:
         """See ``ClientPort.query``.
 
@@ -425,8 +465,14 @@ class Client(Openers):
         self._core.catalog.forget(ref)
 
     def watch(
-        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
-        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        self,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> WatchPort:
         """See ``ClientPort.watch``.
@@ -434,7 +480,13 @@ class Client(Openers):
         :meta private:
         """
         return ClientWatch(
-            self._driver, ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
+            self._driver,
+            ref,
+            after=after,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

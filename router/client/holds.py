@@ -68,8 +68,17 @@ class Place:
     """A partition in which the client holds something under one lease."""
 
     __slots__ = (
-        "call", "due_ms", "has_let_go", "holders", "is_doomed", "lease", "name", "partition", "primitive",
-        "promised_ms", "slot",
+        "call",
+        "due_ms",
+        "has_let_go",
+        "holders",
+        "is_doomed",
+        "lease",
+        "name",
+        "partition",
+        "primitive",
+        "promised_ms",
+        "slot",
     )
 
     def __init__(
@@ -96,7 +105,15 @@ class HeldPartition:
     """The lease of what one call was granted. It is also lost when the primitive is deleted, and stays so."""
 
     __slots__ = (
-        "_clock", "_count", "_entered", "_guards", "_holds", "_lease", "_place", "caller", "is_deleting",
+        "_clock",
+        "_count",
+        "_entered",
+        "_guards",
+        "_holds",
+        "_lease",
+        "_place",
+        "caller",
+        "is_deleting",
     )
 
     def __init__(self, holds: Holds, place: Place, clock: Clock, guards: Guards) -> None:

@@ -96,7 +96,10 @@ class TrioDriver(ClientDriver):
     _finish = staticmethod(_reschedule)
 
     def __init__(
-        self, core: SessionCore, dial: Dial = dial_tcp, clock: Callable[[], int] = boottime_ms,
+        self,
+        core: SessionCore,
+        dial: Dial = dial_tcp,
+        clock: Callable[[], int] = boottime_ms,
         tell: Tell | None = None,
     ) -> None:
         super().__init__(core, clock, tell)

@@ -10,8 +10,15 @@ import msgspec
 PACKAGE: Final = "quorate.v1"
 FILE: Final = Path(__file__).with_name("schema.generated.json")
 SCALARS: Final = {
-    "bool": "bool", "int": "int64", "str": "string", "bytes": "bytes", "seconds": "double", "key": "bytes",
-    "value": "bytes", "position": "string", "held": "int64",
+    "bool": "bool",
+    "int": "int64",
+    "str": "string",
+    "bytes": "bytes",
+    "seconds": "double",
+    "key": "bytes",
+    "value": "bytes",
+    "position": "string",
+    "held": "int64",
 }
 """The types of fields that are no messages, each with its type in Protocol Buffers. Keys and values are
 CBOR. Infinite seconds mean "never". ``held`` is the id of something that the session holds."""

@@ -53,7 +53,8 @@ _WANTED: Final = (
 )
 _OPTIONS: Final[list[tuple[int, int, int]]] = [
     (getattr(socket, level), getattr(socket, option) if isinstance(option, str) else option, value)
-    for level, option, value in _WANTED if not isinstance(option, str) or hasattr(socket, option)
+    for level, option, value in _WANTED
+    if not isinstance(option, str) or hasattr(socket, option)
 ]
 """The options that this system has, by their numbers."""
 

@@ -54,8 +54,8 @@ class ByteLink(Protocol):
         """Bytes passed to :meth:`send` that have not left yet."""
 
     def send(self, data: bytes) -> bool:
-        """Sends ``data`` or queues it; never blocks. Returns False if the link is lost, and drops the data.
-        """
+        """Sends ``data`` or queues it; never blocks. Returns False if the link is lost, and drops the
+        data."""
 
     async def receive(self) -> bytes:
         """Waits for data and returns at least one byte. Raises :class:`LinkLost`."""
@@ -64,9 +64,7 @@ class ByteLink(Protocol):
         """Passes everything that arrives to ``take`` until it returns False. Raises :class:`LinkLost`, and
         whatever ``take`` raises."""
 
-    def watch(
-        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
-    ) -> bool:
+    def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
         """Does the work of :meth:`receive_into` without a task. ``ended`` is called once, with what
         :meth:`receive_into` would raise; None: ``take`` has returned False. Both may be called before this
         returns. Returns False if the link cannot do this, and does nothing then."""
@@ -123,8 +121,13 @@ class SocketLink:
     )
 
     def __init__(
-        self, stream: NetworkStream, transfer: Transfer = SYSTEM, *, queue_bytes_max: int = QUEUE_BYTES_MAX,
-        poller: Poller | None = None, start: Callable[[Callable[[], Awaitable[None]]], object] | None = None,
+        self,
+        stream: NetworkStream,
+        transfer: Transfer = SYSTEM,
+        *,
+        queue_bytes_max: int = QUEUE_BYTES_MAX,
+        poller: Poller | None = None,
+        start: Callable[[Callable[[], Awaitable[None]]], object] | None = None,
     ) -> None:
         """``transfer`` reads and writes the stream's bytes. A ``poller`` calls back for data that arrives, so
         that no task has to wait for the socket; :meth:`watch` needs one. ``start`` starts a task: with it,
@@ -305,9 +308,7 @@ class SocketLink:
         if errors:
             raise errors.pop()
 
-    def watch(
-        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
-    ) -> bool:
+    def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
         """Does the work of :meth:`receive_into` without a task; see :class:`ByteLink`."""
         if self._poller is None:
             return False

@@ -25,8 +25,18 @@ class MemoryLink:
     """
 
     __slots__ = (
-        "_drainer", "_ended", "_finishing", "_inbox", "_inbox_bytes", "_is_taking", "_lost", "_other",
-        "_receiver", "_runner", "_watcher", "queue_bytes_max",
+        "_drainer",
+        "_ended",
+        "_finishing",
+        "_inbox",
+        "_inbox_bytes",
+        "_is_taking",
+        "_lost",
+        "_other",
+        "_receiver",
+        "_runner",
+        "_watcher",
+        "queue_bytes_max",
     )
 
     def __init__(self, queue_bytes_max: int) -> None:
@@ -86,9 +96,7 @@ class MemoryLink:
         while take(await self.receive()):
             pass
 
-    def watch(
-        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
-    ) -> bool:
+    def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
         """Does the work of :meth:`receive_into` without a task; see
         :class:`~quorate.router.links.link.ByteLink`. What the other end sends is taken before its
         :meth:`send` returns, unless that is called by ``take``.
@@ -151,8 +159,8 @@ class MemoryLink:
             await trio.lowlevel.wait_task_rescheduled(self._abort_runner)
 
     async def drained(self) -> None:
-        """Waits until the other end has received everything or the link is lost. One task at a time may wait.
-        """
+        """Waits until the other end has received everything or the link is lost. One task at a time may
+        wait."""
         while self._lost is None and self._other._lost is None and self.queued_bytes:
             self._drainer = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(self._abort_drainer)

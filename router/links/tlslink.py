@@ -54,8 +54,13 @@ class TlsTransfer:
 
 
 async def secure(
-    stream: Any, transfer: Transfer, credentials: Credentials, host: str | None = None, *,
-    accepts_tokens: bool = False, is_for_etcd: bool = False,
+    stream: Any,
+    transfer: Transfer,
+    credentials: Credentials,
+    host: str | None = None,
+    *,
+    accepts_tokens: bool = False,
+    is_for_etcd: bool = False,
 ) -> TlsTransfer:
     """Shakes hands with the other end of ``stream``; see :class:`TlsSession` for the arguments. Returns what
     a link needs to use it. Raises ``OSError``, with the reason in plain words as ``strerror``, and leaves the
@@ -98,9 +103,15 @@ async def dial_secured(
 
 
 async def accept_secured(
-    stream: Any, transfer: Transfer, credentials: Credentials, limit_s: float, *,
-    refused: Callable[[str], bytes], check: Callable[[Certificate | None], str | None] | None = None,
-    accepts_tokens: bool = False, is_for_etcd: bool = False,
+    stream: Any,
+    transfer: Transfer,
+    credentials: Credentials,
+    limit_s: float,
+    *,
+    refused: Callable[[str], bytes],
+    check: Callable[[Certificate | None], str | None] | None = None,
+    accepts_tokens: bool = False,
+    is_for_etcd: bool = False,
 ) -> Transfer:
     """Shakes hands with a program that has connected, within ``limit_s``. Returns what moves the bytes of a
     link. ``check`` says why it refuses a certificate, and ``refused`` makes a frame that tells

@@ -245,7 +245,15 @@ class Call:
         if self.is_cancelled:
             type_, op, args, body = Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b""
         return join_command(
-            head, self.sequence, acknowledged, self.primitive, self.partition, type_, op, exceptions, args,
+            head,
+            self.sequence,
+            acknowledged,
+            self.primitive,
+            self.partition,
+            type_,
+            op,
+            exceptions,
+            args,
             body,
         )
 
@@ -254,14 +262,30 @@ class Call:
     ) -> bytes:
         """Encodes one record for all ``calls``, of which this is the first."""
         return join_batch(
-            head, self.sequence, acknowledged, self.primitive, self.partition, self.type, self.op, exceptions,
-            [call.args for call in calls], [call.body for call in calls],
+            head,
+            self.sequence,
+            acknowledged,
+            self.primitive,
+            self.partition,
+            self.type,
+            self.op,
+            exceptions,
+            [call.args for call in calls],
+            [call.body for call in calls],
         )
 
     def may_follow(self, call: Call) -> bool:
         """Whether this call may follow ``call`` in one record, given successive sequences."""
-        return not self.deferred and not self.is_cancelled and not self.is_alone and self.op == call.op and (
-            self.primitive == call.primitive and self.partition == call.partition and self.type == call.type
+        return (
+            not self.deferred
+            and not self.is_cancelled
+            and not self.is_alone
+            and self.op == call.op
+            and (
+                self.primitive == call.primitive
+                and self.partition == call.partition
+                and self.type == call.type
+            )
         )
 
     def __repr__(self) -> str:
@@ -281,7 +305,15 @@ class QueryEncoder:
     def encode(self, call: Call, epoch: int, bound: int = 0) -> bytes:
         slot, primitive, partition, size = call.slot, call.primitive, call.partition, len(call.args)
         fields = (
-            slot, epoch, primitive.slot, primitive.revision, partition, call.type, call.op, call.read, bound,
+            slot,
+            epoch,
+            primitive.slot,
+            primitive.revision,
+            partition,
+            call.type,
+            call.op,
+            call.read,
+            bound,
             size,
         )
         if fields != self._fields:
@@ -427,8 +459,18 @@ class SessionContext:
     """The state that all parts of a session share, and where they report results."""
 
     __slots__ = (
-        "_first_epochs", "_incarnation", "finished", "has_level_of_holds", "has_many_waits", "has_moved",
-        "lost", "random", "session_id", "settings", "shard_map", "used_numbers",
+        "_first_epochs",
+        "_incarnation",
+        "finished",
+        "has_level_of_holds",
+        "has_many_waits",
+        "has_moved",
+        "lost",
+        "random",
+        "session_id",
+        "settings",
+        "shard_map",
+        "used_numbers",
     )
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:

@@ -54,7 +54,14 @@ class CatalogRequests:
         return self._dispatcher.start(now_ms, call)
 
     def names(
-        self, now_ms: int, group: GroupId, namespace: str, prefix: str, after: str, type: int, *,
+        self,
+        now_ms: int,
+        group: GroupId,
+        namespace: str,
+        prefix: str,
+        after: str,
+        type: int,
+        *,
         token: Any = None,
     ) -> Call:
         """Starts fetching a page of a group's names; see ``CatalogOp.LIST``. The shard map must be known."""

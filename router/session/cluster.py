@@ -33,7 +33,11 @@ class ClusterUpdates:
     __slots__ = ("_boot_ids", "_cluster_id", "_connections", "_context", "_dispatcher", "_given", "_watches")
 
     def __init__(
-        self, context: SessionContext, connections: Connections, dispatcher: Dispatcher, watches: Watches,
+        self,
+        context: SessionContext,
+        connections: Connections,
+        dispatcher: Dispatcher,
+        watches: Watches,
         given: SessionSettings,
     ) -> None:
         self._given: Final = given

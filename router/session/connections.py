@@ -107,11 +107,27 @@ class Outgoing:
 class Connections:
     """All connections, and what the driver has to do for them at the next poll."""
 
-    __slots__ = ("_close", "_dial", "_map_asked", "_map_ms", "_name", "_out", "_outgoing", "_token",
-                 "next_request", "routes", "settings", "wake_ms")
+    __slots__ = (
+        "_close",
+        "_dial",
+        "_map_asked",
+        "_map_ms",
+        "_name",
+        "_out",
+        "_outgoing",
+        "_token",
+        "next_request",
+        "routes",
+        "settings",
+        "wake_ms",
+    )
 
     def __init__(
-        self, addresses: Sequence[str], random: Random, name: str, settings: SessionSettings,
+        self,
+        addresses: Sequence[str],
+        random: Random,
+        name: str,
+        settings: SessionSettings,
         token: Callable[[str], str] | None = None,
     ) -> None:
         """``token`` returns the client's token for an address. It may raise ``PermissionDenied``."""
@@ -162,8 +178,8 @@ class Connections:
         self._out.setdefault(link.connection, []).append(link.protocol.sending(frame))
 
     def fill(self, now_ms: int, group: RequestSource, link: NodeLink) -> bool:
-        """Sends the requests of ``group``. Returns False if the connection has no room for all of them now.
-        """
+        """Sends the requests of ``group``. Returns False if the connection has no room for all of them
+        now."""
         if link.inflight_bytes >= self.settings.link_bytes_max:
             return False
         link.expect_reply(now_ms)
@@ -237,8 +253,8 @@ class Connections:
             self.dial_node(now_ms, node)
 
     def bypass(self, now_ms: int, busy: NodeLink | None) -> NodeLink | None:
-        """Returns another connection than ``busy``, without uploads. If there is none, dials one more node.
-        """
+        """Returns another connection than ``busy``, without uploads. If there is none, dials one more
+        node."""
         routes = self.routes
         for link in routes.nodes.values():
             if link is not busy and link.is_fit and not link.uploads:

@@ -64,8 +64,14 @@ class Output:
     __slots__ = ("close", "dial", "finished", "frames", "lost", "wake_ms", "watches")
 
     def __init__(
-        self, frames: list[tuple[int, bytes]], close: list[int], dial: list[tuple[int, str]],
-        finished: list[Call], lost: list[LeaseClock], watches: list[SessionWatch], wake_ms: int,
+        self,
+        frames: list[tuple[int, bytes]],
+        close: list[int],
+        dial: list[tuple[int, str]],
+        finished: list[Call],
+        lost: list[LeaseClock],
+        watches: list[SessionWatch],
+        wake_ms: int,
     ) -> None:
         self.frames: Final = frames
         """Bytes to send, each with its connection."""
@@ -91,9 +97,15 @@ class SessionCore:
     """
 
     def __init__(
-        self, session_id: bytes, addresses: Sequence[str], random: Random, *, name: str = "",
+        self,
+        session_id: bytes,
+        addresses: Sequence[str],
+        random: Random,
+        *,
+        name: str = "",
         settings: SessionSettings = SessionSettings(),  # noqa: B008  # only a copy is changed
-        token: Callable[[str], str] | None = None, identity: str = "",
+        token: Callable[[str], str] | None = None,
+        identity: str = "",
     ) -> None:
         """``identity`` names the files with the client's token and certificate. Their contents may change."""
         self.session_id: Final = session_id
@@ -128,9 +140,17 @@ class SessionCore:
     # --- Calls --------------------------------------------------------------------------------------
 
     def command(
-        self, now_ms: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
-        key: bytes | None = None, partition: int | None = None, deferred: bool = False,
-        carry_on: bool = False, token: Any = None,
+        self,
+        now_ms: int,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        key: bytes | None = None,
+        partition: int | None = None,
+        deferred: bool = False,
+        carry_on: bool = False,
+        token: Any = None,
     ) -> Call:
         """Starts a command; see ``handle.ClientPort``. Raises :class:`Overloaded` if too many calls are under
         way, and :class:`TooLarge` if the arguments are over their limit."""
@@ -139,8 +159,15 @@ class SessionCore:
         return self._dispatcher.start(now_ms, call)
 
     def query(
-        self, now_ms: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
-        key: bytes | None = None, partition: int | None = None, read: ReadLevel | None = None,
+        self,
+        now_ms: int,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        key: bytes | None = None,
+        partition: int | None = None,
+        read: ReadLevel | None = None,
         token: Any = None,
     ) -> Call:
         """Starts a query, linearizable unless ``read`` says otherwise. Its answer is None if the primitive
@@ -452,9 +479,7 @@ class SessionCore:
             else:
                 self._arrived(now_ms, link, group, call, answer)
 
-    def _arrived(
-        self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer
-    ) -> None:
+    def _arrived(self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer) -> None:
         """Handles the answer to a call's last request, or holds it back until its events have arrived."""
         watches = self.watches
         if group.group in watches.streams and watches.held_answers.hold(now_ms, link, call, answer):
@@ -477,9 +502,7 @@ class SessionCore:
             if call is not None:
                 self._arrived(now_ms, link, group, call, answer)
 
-    def _answered(
-        self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer
-    ) -> None:
+    def _answered(self, now_ms: int, link: NodeLink, group: GroupSession, call: Call, answer: Answer) -> None:
         if call.read:
             self._dispatcher.route(now_ms, self._reads.answered(now_ms, link, call, answer))
             return

@@ -1,5 +1,5 @@
-"""Starts the calls of a session, limits how many are under way, routes them to groups and collects outcomes.
-"""
+"""Starts the calls of a session, limits how many are under way, routes them to groups and collects
+outcomes."""
 
 from __future__ import annotations
 
@@ -59,8 +59,14 @@ class Dispatcher:
         """By moved slot: what the client had seen of its previous owner, and of the new one at that time."""
 
     def make(
-        self, kind: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
-        key: bytes | None = None, partition: int | None = None,
+        self,
+        kind: int,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        key: bytes | None = None,
+        partition: int | None = None,
     ) -> Call:
         """Creates a user's call. Raises :class:`Overloaded` if too many calls are under way, and
         :class:`TooLarge` if the arguments or the body are over their limit."""

@@ -112,7 +112,13 @@ class MovedRegistration(ProbingRegistration):
     """A registration that came with a slot from another group."""
 
     __slots__ = (
-        "_is_confirmed", "_is_unknown", "_source", "_wanted_until_ms", "barred_in", "is_shared", "is_surplus",
+        "_is_confirmed",
+        "_is_unknown",
+        "_source",
+        "_wanted_until_ms",
+        "barred_in",
+        "is_shared",
+        "is_surplus",
     )
 
     def __init__(self, group: GroupId, slot: int, context: SessionContext, pace: Pace) -> None:

@@ -174,8 +174,8 @@ class GroupSession(Pace):
 
     @property
     def is_in_use(self) -> bool:
-        """Whether calls are under way or something is held that may depend on the client's own registration.
-        """
+        """Whether calls are under way or something is held that may depend on the client's own
+        registration."""
         if len(self.queries) or self.queries.is_waiting or self.own.is_in_use:
             return True
         return self.joins.is_in_use or self._former_moves.needs_own
@@ -257,8 +257,8 @@ class GroupSession(Pace):
             registration.suspect_ms = now_ms + self.stall_ms
 
     def is_stalled(self, now_ms: int) -> bool:
-        """Whether an answer that should come at once is overdue, or the node does not get a lease confirmed.
-        """
+        """Whether an answer that should come at once is overdue, or the node does not get a lease
+        confirmed."""
         suspects = [registration for registration in self.registrations() if registration.is_suspect(now_ms)]
         if suspects and not self.needs_bypass:
             return True

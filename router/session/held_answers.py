@@ -105,7 +105,8 @@ class HeldAnswers:
             return []
         released, self.released = self.released, []
         return [
-            one for one in released
+            one
+            for one in released
             if one.call.request == one.request and one.call.link is None and one.call.queue is None
         ]
 
@@ -128,10 +129,15 @@ class HeldAnswers:
     def _resolve_delay(self, now_ms: int, stream: WatchStream, first: Held, waited_ms: int) -> None:
         if stream.is_served and stream.is_full:
             if waited_ms >= FULL_MS:
-                self._owner.fail(now_ms, stream.watch, WatchOverflow(
-                    "the watch's buffer was full while an answer waited for its events: take events faster or"
-                    " use a larger buffer, and resume from the position"
-                ))
+                self._owner.fail(
+                    now_ms,
+                    stream.watch,
+                    WatchOverflow(
+                        "the watch's buffer was full while an answer waited for its events: take "
+                        "events faster or"
+                        " use a larger buffer, and resume from the position"
+                    ),
+                )
         elif waited_ms >= WAIT_MS:
             text = "no reachable replica has the events that an answer depends on; resume from the position"
             self._owner.fail(now_ms, stream.watch, Unavailable(text))
@@ -149,8 +155,12 @@ class HeldAnswers:
         link = None if leader is None else routes.nodes.get(leader)
         for one, after_ms in ((link, 0), (first.link, LAG_MS)):
             if (
-                one is not None and one.is_up and one is not stream.link and waited_ms >= after_ms
-                and not one.has_no_room and not one.is_silent
+                one is not None
+                and one.is_up
+                and one is not stream.link
+                and waited_ms >= after_ms
+                and not one.has_no_room
+                and not one.is_silent
             ):
                 return one
         return None

@@ -38,8 +38,7 @@ class Keepalives:
         the session number, the lowest version of that map, and then pairs of a leaving slot and its epoch."""
 
     def due(
-        self, now_ms: int, groups: Mapping[GroupId, GroupSession], map_version: int,
-        connections: Connections,
+        self, now_ms: int, groups: Mapping[GroupId, GroupSession], map_version: int, connections: Connections
     ) -> Iterator[tuple[NodeLink, bytes, bool]]:
         """Yields frames to send now, each with its connection and whether an earlier keepalive there is
         overdue. Includes leases that are due soon. Keepalives of groups with large calls also go through
@@ -47,7 +46,9 @@ class Keepalives:
         settings = self._settings
         soon_ms = now_ms + settings.keepalive_ms // 4
         alive = [
-            (group, registration) for group in groups.values() for registration in group.registrations()
+            (group, registration)
+            for group in groups.values()
+            for registration in group.registrations()
             if registration.state is RegistrationState.READY
         ]
         if not any(registration.keepalive_ms <= now_ms for _, registration in alive):
@@ -93,8 +94,13 @@ class Keepalives:
         return encode_keepalive(number, self._session_id, leases, patience_ms)
 
     def replied(
-        self, now_ms: int, items: list[Any], groups: Mapping[GroupId, GroupSession],
-        dirty: MutableMapping[GroupId, GroupSession], *, follows: bool = False,
+        self,
+        now_ms: int,
+        items: list[Any],
+        groups: Mapping[GroupId, GroupSession],
+        dirty: MutableMapping[GroupId, GroupSession],
+        *,
+        follows: bool = False,
     ) -> bool:
         """Handles a KEEPALIVE_REPLY: confirms leases and ends registrations that are gone. Adds the groups
         that changed to ``dirty``. Returns False if a lease is not confirmed because the client's shard map is

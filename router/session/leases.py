@@ -41,8 +41,17 @@ from quorate.router.session.settings import SessionSettings
 class LeaseClock:
     """The lease of one registration. Times are those of the session core."""
 
-    __slots__ = ("_lease_ms", "_settings", "_suspended_after_ms", "confirmed_ms", "group", "hold_count",
-                 "is_lost", "number", "watchers")
+    __slots__ = (
+        "_lease_ms",
+        "_settings",
+        "_suspended_after_ms",
+        "confirmed_ms",
+        "group",
+        "hold_count",
+        "is_lost",
+        "number",
+        "watchers",
+    )
 
     def __init__(self, settings: SessionSettings, group: int, number: int, sent_ms: int) -> None:
         self.group: Final = group

@@ -40,8 +40,7 @@ _ANSWER_LOST: Final = "the node's connection was lost before its answer; `quorat
 class NodeRequests:
     """Status and admin requests under way."""
 
-    __slots__ = ("_asked", "_avoided", "_connections", "_dispatcher", "_maps", "_next", "_refused",
-                 "_unsent")
+    __slots__ = ("_asked", "_avoided", "_connections", "_dispatcher", "_maps", "_next", "_refused", "_unsent")
 
     def __init__(self, connections: Connections, dispatcher: Dispatcher) -> None:
         self._connections: Final = connections

@@ -98,8 +98,8 @@ class Pipeline:
 
     @property
     def has_row(self) -> bool:
-        """Whether the group has surely applied a command, so that it keeps a row for the session in the slot.
-        """
+        """Whether the group has surely applied a command, so that it keeps a row for the session in the
+        slot."""
         return self.revision > 0
 
     @property
@@ -266,8 +266,8 @@ class Pipeline:
         self.returned.append(call)
 
     def renew(self) -> Pipeline:
-        """Returns a new pipeline for the next registration, with the commands that are to be sent under it.
-        """
+        """Returns a new pipeline for the next registration, with the commands that are to be sent under
+        it."""
         pipeline = Pipeline(self.slot)
         self.returned.sort(key=_sequence)
         for call in (*self.returned, *self.waiting.drain()):

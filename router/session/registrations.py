@@ -110,8 +110,18 @@ def end_request(context: SessionContext, group: GroupId, number: int, slot: int)
 
 class Registration(SlotCommands):
     __slots__ = (
-        "_end_request", "_register_request", "_registered_ms", "count", "is_moving", "keepalive_ms", "lease",
-        "number", "routine_ms", "slot", "state", "suspect_ms",
+        "_end_request",
+        "_register_request",
+        "_registered_ms",
+        "count",
+        "is_moving",
+        "keepalive_ms",
+        "lease",
+        "number",
+        "routine_ms",
+        "slot",
+        "state",
+        "suspect_ms",
     )
 
     def __init__(self, group: GroupId, context: SessionContext, pace: Pace) -> None:

@@ -42,10 +42,31 @@ class NodeLink:
     """One connection, from the decision to dial until its end."""
 
     __slots__ = (
-        "address", "awaited", "before_map", "connection", "delivered_bytes", "download_ms", "has_no_room",
-        "heard_ms", "inflight_bytes", "is_denied", "is_foreign", "is_refused", "is_silent", "is_up",
-        "leaving", "maps_due", "node_id", "probed", "probed_ms", "prompt", "protocol", "reason", "requests",
-        "streams", "uploads",
+        "address",
+        "awaited",
+        "before_map",
+        "connection",
+        "delivered_bytes",
+        "download_ms",
+        "has_no_room",
+        "heard_ms",
+        "inflight_bytes",
+        "is_denied",
+        "is_foreign",
+        "is_refused",
+        "is_silent",
+        "is_up",
+        "leaving",
+        "maps_due",
+        "node_id",
+        "probed",
+        "probed_ms",
+        "prompt",
+        "protocol",
+        "reason",
+        "requests",
+        "streams",
+        "uploads",
     )
 
     def __init__(self, connection: int, address: str, now_ms: int) -> None:
@@ -171,8 +192,16 @@ class _Endpoint:
     """An address, and when to dial it next."""
 
     __slots__ = (
-        "address", "backoff", "error", "has_served", "is_denied", "is_foreign", "is_refused", "link",
-        "reason", "retry_ms",
+        "address",
+        "backoff",
+        "error",
+        "has_served",
+        "is_denied",
+        "is_foreign",
+        "is_refused",
+        "link",
+        "reason",
+        "retry_ms",
     )
 
     def __init__(self, address: str, backoff: Backoff) -> None:
@@ -279,8 +308,8 @@ class Routes:
         if self.nodes:
             return {}
         return {
-            endpoint.address:
-                endpoint.reason or (_state_of(endpoint.link) if endpoint.link else "not tried yet")
+            endpoint.address: endpoint.reason
+            or (_state_of(endpoint.link) if endpoint.link else "not tried yet")
             for endpoint in self._endpoints.values()
         }
 
@@ -472,8 +501,8 @@ class Routes:
         return best[self._random.randrange(0, len(best))] if best else None
 
     def node_to_dial(self, group: GroupId) -> NodeId | None:
-        """A node worth connecting to for the group: its leader, or one with a replica if none is connected.
-        """
+        """A node worth connecting to for the group: its leader, or one with a replica if none is
+        connected."""
         leader = self.leaders.get(group)
         if leader is not None:
             return None if leader in self.nodes else leader

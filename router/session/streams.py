@@ -171,8 +171,16 @@ class SessionWatch:
     )
 
     def __init__(
-        self, ref: Reference, *, after: Position | None, key: bytes | None, prefix: bytes | None,
-        previous: bool, progress: bool, buffer_bytes: int, token: Any,
+        self,
+        ref: Reference,
+        *,
+        after: Position | None,
+        key: bytes | None,
+        prefix: bytes | None,
+        previous: bool,
+        progress: bool,
+        buffer_bytes: int,
+        token: Any,
     ) -> None:
         self.ref: Final = Reference(ref.namespace, ref.name, ref.type, None, None)
         """The watch's own reference, so that calls which resolve the same name do not change what is watched.

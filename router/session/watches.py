@@ -129,14 +129,28 @@ class Watches:
     # --- Calls --------------------------------------------------------------------------------------
 
     def begin(
-        self, now_ms: int, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
-        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, token: Any = None,
+        self,
+        now_ms: int,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+        token: Any = None,
     ) -> SessionWatch:
         """Starts a watch; see ``handle.ClientPort``."""
         watch = SessionWatch(
-            ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
-            buffer_bytes=buffer_bytes, token=token,
+            ref,
+            after=after,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
+            token=token,
         )
         self._watches[watch] = None
         self._resolve(now_ms, watch)
@@ -295,9 +309,14 @@ class Watches:
         if not self._connections.settings.is_in_node:
             return None
         denial = routes.denial_by_all(replica_nodes(routes.shard_map, group))
-        return None if not denial else PermissionDenied(
-            f"no node with a replica of group {group} admits this client, so it cannot watch; with access "
-            f"control, a client inside a node needs TLS to reach other nodes. They say: {denial}"
+        return (
+            None
+            if not denial
+            else PermissionDenied(
+                f"no node with a replica of group {group} admits this client, so it cannot watch; "
+                "with access "
+                f"control, a client inside a node needs TLS to reach other nodes. They say: {denial}"
+            )
         )
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
@@ -342,10 +361,19 @@ class Watches:
         last = stream.buffered_event
         after, number = (FROM_NOW, WHOLE) if last is None else (revision_of(last), last & WHOLE)
         request = WatchRequest(
-            stream.id, session.group, stream.slot, epoch=self._dispatcher.context.epoch(stream.slot),
-            primitive_slot=watch.primitive.slot, primitive_revision=watch.primitive.revision,
-            partition=stream.partition, type=watch.ref.type, flags=watch.flags, filter=watch.key,
-            credit=stream.credit, after=after, number=number,
+            stream.id,
+            session.group,
+            stream.slot,
+            epoch=self._dispatcher.context.epoch(stream.slot),
+            primitive_slot=watch.primitive.slot,
+            primitive_revision=watch.primitive.revision,
+            partition=stream.partition,
+            type=watch.ref.type,
+            flags=watch.flags,
+            filter=watch.key,
+            credit=stream.credit,
+            after=after,
+            number=number,
         )
         self._connections.send(link, encode_watch(request))
         self._connections.wake_by(now_ms + ANSWER_MS)

@@ -61,8 +61,13 @@ class Credentials:
     """The certificates of one end, ready for use."""
 
     def __init__(
-        self, files: Tls, *, allows_plaintext: bool = False, accepts_tokens: bool = False,
-        protocols: Sequence[str] = (), check: Callable[[Tls], None] | None = None,
+        self,
+        files: Tls,
+        *,
+        allows_plaintext: bool = False,
+        accepts_tokens: bool = False,
+        protocols: Sequence[str] = (),
+        check: Callable[[Tls], None] | None = None,
         etcd_accepts_tls_1_2: bool = False,
     ) -> None:
         """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.

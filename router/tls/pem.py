@@ -52,8 +52,8 @@ def lists_in(content: bytes) -> list[bytes]:
 
 
 def fault_of_certificate(path: str, content: bytes) -> str | None:
-    """Why OpenSSL cannot read the file of this end's certificate, with the remedy; None if that is unknown.
-    """
+    """Why OpenSSL cannot read the file of this end's certificate, with the remedy; None if that is
+    unknown."""
     if _is_binary(content):
         return _fault_of_binary(path, content, "x509")
     fault, text = _fault_of_text(path, content)

@@ -22,7 +22,9 @@ class TlsRecords:
     __slots__ = ("_early", "_length", "_read", "_rest", "_session", "_writev")
 
     def __init__(
-        self, session: TlsSession, writev: Callable[[int, Sequence[memoryview]], int],
+        self,
+        session: TlsSession,
+        writev: Callable[[int, Sequence[memoryview]], int],
         read: Callable[[int, int], bytes],
     ) -> None:
         """``writev`` and ``read`` move the encrypted bytes. The handshake is complete."""

@@ -26,12 +26,26 @@ class TlsSession:
     """One end of a TLS connection."""
 
     __slots__ = (
-        "_credentials", "_fault", "_has_ca", "_host", "_incoming", "_is_known", "_outgoing", "_received",
-        "_tls", "certificate", "has_ended", "is_open",
+        "_credentials",
+        "_fault",
+        "_has_ca",
+        "_host",
+        "_incoming",
+        "_is_known",
+        "_outgoing",
+        "_received",
+        "_tls",
+        "certificate",
+        "has_ended",
+        "is_open",
     )
 
     def __init__(
-        self, credentials: Credentials, host: str | None, *, accepts_tokens: bool = False,
+        self,
+        credentials: Credentials,
+        host: str | None,
+        *,
+        accepts_tokens: bool = False,
         is_for_etcd: bool = False,
     ) -> None:
         """``host`` is the host that was dialled, which the certificate must name. None: this is a node that

@@ -20,8 +20,14 @@ _UTC_TIME: Final = 0x17
 _DNS_NAME: Final = 0x82
 _IP_ADDRESS: Final = 0x87
 _TEXTS: Final = {
-    0x0C: "utf-8", 0x12: "ascii", 0x13: "latin-1", 0x14: "latin-1", 0x16: "latin-1", 0x1A: "latin-1",
-    0x1C: "utf-32-be", 0x1E: "utf-16-be",
+    0x0C: "utf-8",
+    0x12: "ascii",
+    0x13: "latin-1",
+    0x14: "latin-1",
+    0x16: "latin-1",
+    0x1A: "latin-1",
+    0x1C: "utf-32-be",
+    0x1E: "utf-16-be",
 }
 """The encoding of each type of text, as OpenSSL reads it."""
 _COMMON_NAME: Final = b"\x55\x04\x03"
@@ -47,7 +53,13 @@ class Certificate:
     """A certificate in DER format."""
 
     __slots__ = (
-        "_common_names", "_extensions", "_validity", "intermediates", "is_for_servers", "issuer", "name",
+        "_common_names",
+        "_extensions",
+        "_validity",
+        "intermediates",
+        "is_for_servers",
+        "issuer",
+        "name",
         "serial",
     )
 

@@ -62,12 +62,27 @@ def _to(state: State, *kinds: int) -> dict[int, State]:
 
 
 _REQUESTS: Final = (
-    FrameKind.OPS, FrameKind.MAP_REQUEST, FrameKind.KEEPALIVE, FrameKind.STATUS_REQUEST, FrameKind.WATCH,
-    FrameKind.CREDIT, FrameKind.UNWATCH, FrameKind.ADMIN, FrameKind.TRACES,
+    FrameKind.OPS,
+    FrameKind.MAP_REQUEST,
+    FrameKind.KEEPALIVE,
+    FrameKind.STATUS_REQUEST,
+    FrameKind.WATCH,
+    FrameKind.CREDIT,
+    FrameKind.UNWATCH,
+    FrameKind.ADMIN,
+    FrameKind.TRACES,
 )
 _REPLIES: Final = (
-    FrameKind.ANSWERS, FrameKind.MAP, FrameKind.KEEPALIVE_REPLY, FrameKind.STATUS, FrameKind.LEADERS,
-    FrameKind.WATCHING, FrameKind.WATCH_ENDED, FrameKind.EVENTS, FrameKind.MARKS, FrameKind.ADMIN_REPLY,
+    FrameKind.ANSWERS,
+    FrameKind.MAP,
+    FrameKind.KEEPALIVE_REPLY,
+    FrameKind.STATUS,
+    FrameKind.LEADERS,
+    FrameKind.WATCHING,
+    FrameKind.WATCH_ENDED,
+    FrameKind.EVENTS,
+    FrameKind.MARKS,
+    FrameKind.ADMIN_REPLY,
 )
 _REFUSED: Final = _to(State.CLOSED, FrameKind.REFUSED)
 
@@ -169,8 +184,8 @@ class Connection:
         return self._splitter.buffered_bytes
 
     def sending(self, frame: bytes) -> bytes:
-        """Returns ``frame``, one whole frame. Raises :class:`LocalProtocolError` if it may not be sent now.
-        """
+        """Returns ``frame``, one whole frame. Raises :class:`LocalProtocolError` if it may not be sent
+        now."""
         after = self._ours.get(frame[4])
         if after is None:
             raise LocalProtocolError(self._refusal(self._role, frame[4]))
@@ -250,7 +265,10 @@ blob."""
 
 
 def encode_hello(
-    name: str, capabilities: Capabilities = CAPABILITIES, token: str = "", seen: Seen | None = None,
+    name: str,
+    capabilities: Capabilities = CAPABILITIES,
+    token: str = "",
+    seen: Seen | None = None,
     caller_address: str = "",
 ) -> bytes:
     """Encodes the client's first frame. ``name`` is shown to people, and cut to ``NAME_BYTES_MAX`` bytes."""

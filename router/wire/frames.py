@@ -90,9 +90,7 @@ class FrameKind:
     """From the client: the trace contexts of requests that follow. Only with the feature ``traces``."""
 
 
-KIND_NAMES: Final = {
-    value: name for name, value in vars(FrameKind).items() if not name.startswith("_")
-}
+KIND_NAMES: Final = {value: name for name, value in vars(FrameKind).items() if not name.startswith("_")}
 """For messages."""
 
 ENVELOPES: Final[dict[int, str]] = {
@@ -260,8 +258,8 @@ class AnswerWriter:
 
 
 def decode_answers(payload: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yields request id and answer bytes of each answer in an ANSWERS frame. Raises :class:`ProtocolError`.
-    """
+    """Yields request id and answer bytes of each answer in an ANSWERS frame. Raises
+    :class:`ProtocolError`."""
     at, end = 0, len(payload)
     while at < end:
         if at + 12 > end:
@@ -280,7 +278,15 @@ class AnswerReader:
     of a batch reply come one by one, each with its own request id."""
 
     __slots__ = (
-        "_at", "_batch_end", "_left", "_payload", "_result_at", "_run_left", "code", "request", "revision",
+        "_at",
+        "_batch_end",
+        "_left",
+        "_payload",
+        "_result_at",
+        "_run_left",
+        "code",
+        "request",
+        "revision",
     )
 
     def __init__(self, payload: bytes) -> None:

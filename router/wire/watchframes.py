@@ -172,9 +172,11 @@ def decode_watch(payload: bytes) -> WatchRequest:
     *numbers, after, flags, chosen, credit, number = items
     if (
         not all(_is_number(item, 1 << bits) for item, bits in zip(numbers, _NUMBER_BITS, strict=True))
-        or type(after) is not int or not FROM_NOW <= after < 1 << 64
+        or type(after) is not int
+        or not FROM_NOW <= after < 1 << 64
         or not _is_number(flags, 1 << 2)
-        or type(chosen) is not bytes or len(chosen) > FILTER_BYTES_MAX
+        or type(chosen) is not bytes
+        or len(chosen) > FILTER_BYTES_MAX
         or not _is_number(credit, WATCH_CREDIT_MAX + 1)
         or not _is_number(number, 1 << 16)
     ):
@@ -210,7 +212,9 @@ def decode_watch_ended(payload: bytes) -> tuple[int, int, str]:
     """Returns watch id, code and text of a WATCH_ENDED. Raises :class:`ProtocolError`."""
     items, _ = decode_control(payload)
     if (
-        len(items) != 3 or not _is_number(items[0], 1 << 64) or not _is_number(items[1], 256)
+        len(items) != 3
+        or not _is_number(items[0], 1 << 64)
+        or not _is_number(items[1], 256)
         or type(items[2]) is not str
     ):
         raise malformed(FrameKind.WATCH_ENDED, items)
@@ -236,7 +240,8 @@ def decode_watermarks(payload: bytes) -> list[Watermark]:
 
 def _watermark_of(item: Any) -> Watermark:
     if (
-        type(item) is not list or not 2 <= len(item) <= 4
+        type(item) is not list
+        or not 2 <= len(item) <= 4
         or not all(_is_number(number, 1 << 64) for number in item[:3])
         or (len(item) == 4 and item[3] is not False)
     ):

@@ -24,7 +24,7 @@ class Jobs:
     """The background jobs of a node. Their code is in ``shards/engine/jobs``."""
 
     def __init__(
-        self, context: NodeContext, send: SendRequest, *, snapshots: Snapshots, answer_status: Answer,
+        self, context: NodeContext, send: SendRequest, *, snapshots: Snapshots, answer_status: Answer
     ) -> None:
         self.lookups: Final = PartitionLookups(context, send)
         self.deletions: Final = Deletions(context, send)

@@ -26,7 +26,7 @@ class Caches:
     """Trims the caches of a node's groups."""
 
     def __init__(
-        self, context: NodeContext, *, budget: CacheBudget, write: Callable[[int, list[GroupId]], bool],
+        self, context: NodeContext, *, budget: CacheBudget, write: Callable[[int, list[GroupId]], bool]
     ) -> None:
         """``write`` writes the state of groups at once, and returns whether the store has taken it."""
         self._budget: Final = budget

@@ -60,10 +60,18 @@ class Dispatch:
     """Dispatches frames and sections. A client's mistake closes only its own connection."""
 
     def __init__(
-        self, context: NodeContext, *, sessions: dict[int, bytes], partitions: KnownPartitions,
-        routing: Routing, access: AccessControl, audit: Audit,
-        administer: Callable[[int, Guard, list[Any]], None], watch: Callable[[int, int, bytes], None],
-        describe: Callable[[], NodeStatus], ask_hashes: Callable[[int, int, int], None],
+        self,
+        context: NodeContext,
+        *,
+        sessions: dict[int, bytes],
+        partitions: KnownPartitions,
+        routing: Routing,
+        access: AccessControl,
+        audit: Audit,
+        administer: Callable[[int, Guard, list[Any]], None],
+        watch: Callable[[int, int, bytes], None],
+        describe: Callable[[], NodeStatus],
+        ask_hashes: Callable[[int, int, int], None],
         sections: Mapping[int, Callable[[int, NodeId, bytes], None]],
     ) -> None:
         """``administer`` and ``watch`` take the frames for administration and watches, and ``sections`` those
@@ -165,7 +173,8 @@ class Dispatch:
             origin: Origin = tuple.__new__(Origin, (node, connection, request))
             try:
                 if not (
-                    is_free or guard.permits(record)
+                    is_free
+                    or guard.permits(record)
                     or self._access.request(guard, origin, GroupId(group), record)
                 ):
                     continue
@@ -215,9 +224,7 @@ class Dispatch:
             self._outbox.client(connection, encode_control(FrameKind.MAP, items))
             return
         # A node that has left may still be known as the leader of a quiesced group.
-        leaders = {
-            group: node for group, node in self._forwarding.leaders.items() if node in shard_map.nodes
-        }
+        leaders = {group: node for group, node in self._forwarding.leaders.items() if node in shard_map.nodes}
         for group, driver in self._groups.all.items():
             if driver.leader_node is not None:
                 leaders[group] = driver.leader_node
@@ -336,7 +343,10 @@ def _decode_keepalive(envelope: list[Any]) -> tuple[int, bytes, list[list[Any]]]
         if type(asked) is list and len(asked) > KEEPALIVE_LEASES_MAX:
             raise ProtocolError(f"a KEEPALIVE for more than {KEEPALIVE_LEASES_MAX} sessions")
         if (
-            _is_number(number) and type(session_id) is bytes and len(session_id) == 16 and type(asked) is list
+            _is_number(number)
+            and type(session_id) is bytes
+            and len(session_id) == 16
+            and type(asked) is list
             and all(
                 type(items) is list and len(items) in (2, 4) and all(map(_is_number, items))
                 for items in asked
@@ -358,7 +368,10 @@ def _decode_keepalive_reply(payload: bytes) -> tuple[int, bytes]:
     """Decodes a KEEPALIVE_REPLY section: the connection, and the whole frame for it. Raises ProtocolError."""
     frame = payload[8:]
     if len(frame) < HEADER_BYTES or HEADER.unpack_from(frame) != (
-        len(frame) - HEADER_BYTES, FrameKind.KEEPALIVE_REPLY, 0, 0,
+        len(frame) - HEADER_BYTES,
+        FrameKind.KEEPALIVE_REPLY,
+        0,
+        0,
     ):
         raise ProtocolError("a malformed KEEPALIVE_REPLY section")
     return int.from_bytes(payload[:8], "big", signed=True), frame

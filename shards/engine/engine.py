@@ -115,8 +115,16 @@ class Engine:
     """All replicas of one node. All methods run on one thread, and none of them blocks."""
 
     def __init__(
-        self, *, node: NodeId, boot_id: bytes, store: Store, clock: Clock, random: RandomSource,
-        settings: EngineSettings, process: Process | None = None, audit: Audit | None = None,
+        self,
+        *,
+        node: NodeId,
+        boot_id: bytes,
+        store: Store,
+        clock: Clock,
+        random: RandomSource,
+        settings: EngineSettings,
+        process: Process | None = None,
+        audit: Audit | None = None,
         state_changed: Callable[[ClusterState], object] | None = None,
         level_raised: Callable[[int], object] | None = None,
     ) -> None:
@@ -149,8 +157,14 @@ class Engine:
         # Replicas and their store.
         self.writer: Final = StoreWriter(store)
         self._replicas: Final = Replicas(
-            context, store=store, writer=self.writer, clock=clock, random=random, level_raised=level_raised,
-            opened=self._opened, closed=self._closed,
+            context,
+            store=store,
+            writer=self.writer,
+            clock=clock,
+            random=random,
+            level_raised=level_raised,
+            opened=self._opened,
+            closed=self._closed,
         )
         self.snapshots: Final = Snapshots(context, store=store, writer=self.writer, reopen=self._reopen)
         self._flushes: Final = Flushes(
@@ -162,26 +176,41 @@ class Engine:
         # Requests, and the parts that send and serve them.
         partitions = KnownPartitions(context)
         self.routing: Final = Routing(
-            node=node, cluster=context.cluster, groups=context.groups, forwarding=context.forwarding,
-            outbox=context.outbox, partitions=partitions,
+            node=node,
+            cluster=context.cluster,
+            groups=context.groups,
+            forwarding=context.forwarding,
+            outbox=context.outbox,
+            partitions=partitions,
         )
         send = self.routing.send
         self._registration: Final = Registration(context, send, random=random)
         self._jobs: Final = Jobs(context, send, snapshots=self.snapshots, answer_status=self._answer_status)
         self._serving: Final = Serving(
-            context, routing=self.routing, partitions=partitions, snapshots=self.snapshots, jobs=self._jobs,
-            journal=self.journal, process=self._process, audit=NoAudit() if audit is None else audit,
-            measurements=self._measurements, is_ready=self._is_ready,
+            context,
+            routing=self.routing,
+            partitions=partitions,
+            snapshots=self.snapshots,
+            jobs=self._jobs,
+            journal=self.journal,
+            process=self._process,
+            audit=NoAudit() if audit is None else audit,
+            measurements=self._measurements,
+            is_ready=self._is_ready,
         )
         self._answered: Final[dict[int, Callable[[Origin, bytes], None]]] = {
-            **self._jobs.answer_handlers(), **self._serving.answer_handlers(),
+            **self._jobs.answer_handlers(),
+            **self._serving.answer_handlers(),
             NodePart.PROPOSALS: self._on_proposed,
         }
 
         # Other nodes.
         self._peers: Final = PeerChanges(context, self.journal)
         self._sections: Final = PeerSections(
-            context, presence=self._peers.presence, snapshots=self.snapshots, dispatch=self._serving.dispatch,
+            context,
+            presence=self._peers.presence,
+            snapshots=self.snapshots,
+            dispatch=self._serving.dispatch,
             random=random,
         )
 
@@ -255,7 +284,8 @@ class Engine:
         """The groups whose voter here has a leader, but still lacks a snapshot or the entries that it missed
         while it was away. Their writes would wait if another voter stopped."""
         behind = [
-            group for group, driver in self.groups.items()
+            group
+            for group, driver in self.groups.items()
             if driver.replica.is_voter and driver.replica.leader and not driver.replica.has_caught_up
         ]
         return sorted({*behind, *self.snapshots.receiver.of_voters()})
@@ -266,7 +296,8 @@ class Engine:
         database_key: DatabaseKey = {} if database is None else {"database": database}
         return {
             **database_key,
-            "usage": self._process.usage(len(self.groups)), "counts": self.counts.summary(),
+            "usage": self._process.usage(len(self.groups)),
+            "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sender.sent, "installed": self.snapshots.receiver.installed},
         }
@@ -386,7 +417,8 @@ class Engine:
         stepped = self._advance(now_ms, send)
         # A follower lets committed entries gather, unless a watch on this node waits for them.
         active = {
-            group: driver for group, driver in stepped.items()
+            group: driver
+            for group, driver in stepped.items()
             if not driver.may_apply_later or self.watches.has_streams(group)
         }
         if send is not None:
@@ -462,9 +494,7 @@ class Engine:
             self.watches.tick()
         self._registration.tick(ticks)
 
-    def _advance(
-        self, now_ms: int, send: Callable[[Effects], object] | None
-    ) -> dict[GroupId, GroupDriver]:
+    def _advance(self, now_ms: int, send: Callable[[Effects], object] | None) -> dict[GroupId, GroupDriver]:
         """Collects from each active group what to send and write. Sends the messages that need no sync, and
         writes one batch for all groups."""
         # A group that is touched from here on waits for the next round.
@@ -554,7 +584,8 @@ class Engine:
             return
         self.timing, tick_ms = timing, self.settings.tick_ms
         config = replace(
-            self.settings.raft, election_ticks=timing.election_ms // tick_ms,
+            self.settings.raft,
+            election_ticks=timing.election_ms // tick_ms,
             heartbeat_ticks=timing.heartbeat_ms // tick_ms,
         )
         self._replicas.retime(config)

@@ -32,7 +32,7 @@ class Flushes:
     """Decides when each group of a node is written."""
 
     def __init__(
-        self, context: NodeContext, *, awaited: Callable[[], Set[GroupId]], writer: StoreWriter, now_ms: int,
+        self, context: NodeContext, *, awaited: Callable[[], Set[GroupId]], writer: StoreWriter, now_ms: int
     ) -> None:
         """``awaited`` returns the groups that a snapshot waits for."""
         self._groups: Final = context.groups.all
@@ -117,7 +117,8 @@ class Flushes:
             applying = driver.applying
             if (
                 (applying.must_flush or applying.overlay_bytes > self._bytes_max)
-                and group in self._due and group not in awaited
+                and group in self._due
+                and group not in awaited
             ):
                 chosen.append(group)
         if self.due_ms > now_ms:

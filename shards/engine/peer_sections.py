@@ -26,7 +26,12 @@ class PeerSections:
     """Takes frames of sections from peers."""
 
     def __init__(
-        self, context: NodeContext, *, presence: Presence, snapshots: Snapshots, dispatch: Dispatch,
+        self,
+        context: NodeContext,
+        *,
+        presence: Presence,
+        snapshots: Snapshots,
+        dispatch: Dispatch,
         random: RandomSource,
     ) -> None:
         self._lost_ppm: Final = context.settings.lost_ppm

@@ -44,7 +44,8 @@ class Quiescence:
     def settle(self, now_ms: int) -> None:
         """Quiesces the idle groups. Call it before the ticks, which make leaders send heartbeats."""
         idle = [
-            driver for driver in self._groups.awake.values()
+            driver
+            for driver in self._groups.awake.values()
             if driver.may_quiesce(self._present) and driver.is_idle(now_ms)
         ]
         for driver in idle:

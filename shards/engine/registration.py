@@ -88,8 +88,14 @@ class Registration:
         cluster_id = self._settings.cluster_id or self._random.randbytes(16)
         salt = self._settings.salt or self._random.randbytes(16)
         return bootstrap_record(
-            cluster_id, salt, initial.groups, initial.replicas, list(initial.nodes),
-            together=initial.together, level=max(initial.level, LEVEL_MIN), ordering=initial.ordering,
+            cluster_id,
+            salt,
+            initial.groups,
+            initial.replicas,
+            list(initial.nodes),
+            together=initial.together,
+            level=max(initial.level, LEVEL_MIN),
+            ordering=initial.ordering,
         )
 
     def _tell(self) -> None:

@@ -38,8 +38,15 @@ class Replicas:
     """Opens, creates and destroys the replicas of a node."""
 
     def __init__(
-        self, context: NodeContext, *, store: Store, writer: StoreWriter, clock: Clock, random: RandomSource,
-        level_raised: Callable[[int], object] | None, opened: Callable[[GroupDriver, StoredReplica], None],
+        self,
+        context: NodeContext,
+        *,
+        store: Store,
+        writer: StoreWriter,
+        clock: Clock,
+        random: RandomSource,
+        level_raised: Callable[[int], object] | None,
+        opened: Callable[[GroupDriver, StoredReplica], None],
         closed: Callable[[GroupDriver], None],
     ) -> None:
         """``opened`` is called with each driver after it is in ``groups``, and with what it was opened from;
@@ -69,8 +76,8 @@ class Replicas:
         """Replicas to create."""
 
     def start(self) -> list[StoredReplica]:
-        """Opens every replica in the store, and returns what they were opened from. Raises ``StoreDamaged``.
-        """
+        """Opens every replica in the store, and returns what they were opened from. Raises
+        ``StoreDamaged``."""
         replicas = list(self._store.replicas())
         for stored in replicas:
             driver = self.open(stored)
@@ -115,8 +122,16 @@ class Replicas:
         )
         nodes = self.placement.nodes_of(group)
         driver = GroupDriver(
-            self.placement.node, stored, replica, applier=None, store=self._store, nodes=nodes,
-            previous=previous, timers=self.timers, opener=self, levels=self.levels,
+            self.placement.node,
+            stored,
+            replica,
+            applier=None,
+            store=self._store,
+            nodes=nodes,
+            previous=previous,
+            timers=self.timers,
+            opener=self,
+            levels=self.levels,
         )
         driver.reads_need_sync = self._settings.shares_store
         driver.reads.follower.patience = self._patience()
@@ -221,8 +236,7 @@ class Replicas:
         self._writer.sync_last()
 
     def tick(self, now_ms: int) -> None:
-        """Creates replicas that had to wait until the store took the destruction of their predecessors.
-        """
+        """Creates replicas that had to wait until the store took the destruction of their predecessors."""
         if self._destroying:
             written = self._writer.written
             self._destroying = {group: at for group, at in self._destroying.items() if at > written}

@@ -31,7 +31,12 @@ class Routing:
     __slots__ = ("_cluster", "_forwarding", "_groups", "_node", "_outbox", "_partitions")
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, outbox: Outbox,
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Groups,
+        forwarding: Forwarding,
+        outbox: Outbox,
         partitions: KnownPartitions,
     ) -> None:
         self._node: Final = node

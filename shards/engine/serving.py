@@ -33,9 +33,18 @@ class Serving:
     """Access control, watches, status and administration, and the dispatch of requests to them."""
 
     def __init__(
-        self, context: NodeContext, *, routing: Routing, partitions: KnownPartitions, snapshots: Snapshots,
-        jobs: Jobs, journal: Journal, process: Process, audit: Audit,
-        measurements: Callable[[], Counters], is_ready: Callable[[], bool],
+        self,
+        context: NodeContext,
+        *,
+        routing: Routing,
+        partitions: KnownPartitions,
+        snapshots: Snapshots,
+        jobs: Jobs,
+        journal: Journal,
+        process: Process,
+        audit: Audit,
+        measurements: Callable[[], Counters],
+        is_ready: Callable[[], bool],
     ) -> None:
         self._context: Final = context
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
@@ -49,54 +58,102 @@ class Serving:
         )
         self._audited: Final = AuditedRequests(context.cluster, audit)
         status = Status(
-            node=context.node, cluster=context.cluster, groups=context.groups.all,
-            connected_peers=context.connected_peers, levels=context.forwarding.levels,
-            callers=clients.callers, counters=measurements, snapshots=snapshots.describe,
-            differing=jobs.replica_comparisons.differing, is_ready=is_ready,
+            node=context.node,
+            cluster=context.cluster,
+            groups=context.groups.all,
+            connected_peers=context.connected_peers,
+            levels=context.forwarding.levels,
+            callers=clients.callers,
+            counters=measurements,
+            snapshots=snapshots.describe,
+            differing=jobs.replica_comparisons.differing,
+            is_ready=is_ready,
         )
         self._admin: Final[Administration] = self._create_admin(
             routing=routing, snapshots=snapshots, jobs=jobs, journal=journal, process=process, status=status
         )
         self.dispatch: Final = Dispatch(
-            context, sessions=clients.sessions, partitions=partitions, routing=routing, access=self.access,
-            audit=audit, administer=self._admin.frame, watch=self.watches.frame, describe=status.describe,
+            context,
+            sessions=clients.sessions,
+            partitions=partitions,
+            routing=routing,
+            access=self.access,
+            audit=audit,
+            administer=self._admin.frame,
+            watch=self.watches.frame,
+            describe=status.describe,
             ask_hashes=jobs.state_hashes.ask,
             sections={
-                SectionKind.ADMIN: self._admin.section, SectionKind.ADMIN_REPLY: self._admin.replied,
-                SectionKind.REPORT_ASK: jobs.balancer.asked, SectionKind.REPORT: jobs.balancer.reported,
+                SectionKind.ADMIN: self._admin.section,
+                SectionKind.ADMIN_REPLY: self._admin.replied,
+                SectionKind.REPORT_ASK: jobs.balancer.asked,
+                SectionKind.REPORT: jobs.balancer.reported,
                 SectionKind.HASH: jobs.state_hashes.on_section,
             },
         )
 
     def _create_admin(
-        self, *, routing: Routing, snapshots: Snapshots, jobs: Jobs, journal: Journal, process: Process,
+        self,
+        *,
+        routing: Routing,
+        snapshots: Snapshots,
+        jobs: Jobs,
+        journal: Journal,
+        process: Process,
         status: Status,
     ) -> Administration:
         context = self._context
         node, cluster, groups, outbox = context.node, context.cluster, context.groups, context.outbox
         under_way = UnderWay(
-            node=node, boot_id=context.boot_id, send_to_client=outbox.client, send_to_peer=outbox.peer,
-            alarm=outbox.alarm, audited=self._audited.answered,
+            node=node,
+            boot_id=context.boot_id,
+            send_to_client=outbox.client,
+            send_to_peer=outbox.peer,
+            alarm=outbox.alarm,
+            audited=self._audited.answered,
         )
         of_groups = GroupAdministration(
-            node=node, touch=groups.touch, outbox=outbox, read_backup=snapshots.backups.ask,
-            wait=under_way.wait, reply=under_way.reply,
+            node=node,
+            touch=groups.touch,
+            outbox=outbox,
+            read_backup=snapshots.backups.ask,
+            wait=under_way.wait,
+            reply=under_way.reply,
         )
         of_cluster = ClusterAdministration(
-            node=node, cluster=cluster, connected_peers=context.connected_peers,
-            levels=context.forwarding.levels, observations=jobs.balancer.observations,
-            is_balancing=jobs.balancer.is_busy, quota_use=self.quota_use, database=process.database,
+            node=node,
+            cluster=cluster,
+            connected_peers=context.connected_peers,
+            levels=context.forwarding.levels,
+            observations=jobs.balancer.observations,
+            is_balancing=jobs.balancer.is_busy,
+            quota_use=self.quota_use,
+            database=process.database,
         )
         observation = Observation(
-            cluster=cluster, groups=groups.all, boot_id=context.boot_id, clients=self._clients,
-            process=process, status=status.describe, journal=journal.describe,
-            busiest=outbox.counts.busiest.lately, connected_peers=context.connected_peers,
+            cluster=cluster,
+            groups=groups.all,
+            boot_id=context.boot_id,
+            clients=self._clients,
+            process=process,
+            status=status.describe,
+            journal=journal.describe,
+            busiest=outbox.counts.busiest.lately,
+            connected_peers=context.connected_peers,
             note_cut=jobs.leaderships.note_cut,
         )
         return Administration(
-            node=node, cluster=cluster, groups=groups, connected_peers=context.connected_peers,
-            next_nodes=routing.next_nodes, send_request=routing.send, refusal=self.access.administration,
-            audit=self._audited.begin, under_way=under_way, of_groups=of_groups, of_cluster=of_cluster,
+            node=node,
+            cluster=cluster,
+            groups=groups,
+            connected_peers=context.connected_peers,
+            next_nodes=routing.next_nodes,
+            send_request=routing.send,
+            refusal=self.access.administration,
+            audit=self._audited.begin,
+            under_way=under_way,
+            of_groups=of_groups,
+            of_cluster=of_cluster,
             observation=observation,
         )
 

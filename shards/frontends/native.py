@@ -114,9 +114,18 @@ class ClientServer:
     """All client connections of a node."""
 
     def __init__(
-        self, engine: Inbox, door: Door, *, node: NodeId, boot_id: bytes, wake: Callable[[], None],
-        unread_s: float = UNREAD_S, transfer: Transfer = SYSTEM, poller: Poller | None = None,
-        capabilities: Capabilities = CAPABILITIES, refusal: Callable[[Hello], str] | None = None,
+        self,
+        engine: Inbox,
+        door: Door,
+        *,
+        node: NodeId,
+        boot_id: bytes,
+        wake: Callable[[], None],
+        unread_s: float = UNREAD_S,
+        transfer: Transfer = SYSTEM,
+        poller: Poller | None = None,
+        capabilities: Capabilities = CAPABILITIES,
+        refusal: Callable[[Hello], str] | None = None,
         is_peer: Callable[[str], bool] = lambda host: False,
     ) -> None:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
@@ -179,8 +188,7 @@ class ClientServer:
     # --- Tasks --------------------------------------------------------------------------------------
 
     async def run(
-        self, listeners: Listeners, *,
-        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+        self, listeners: Listeners, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be
         none: :meth:`connect` works without them, once ``task_status`` is started."""
@@ -235,7 +243,10 @@ class ClientServer:
 
     def _link(self, stream: Any, transfer: Transfer) -> SocketLink:
         link = SocketLink(
-            stream, transfer, queue_bytes_max=CLIENT_QUEUE_BYTES_MAX, poller=self._poller,
+            stream,
+            transfer,
+            queue_bytes_max=CLIENT_QUEUE_BYTES_MAX,
+            poller=self._poller,
             start=lambda run: self._start(link.close, run),
         )
         return link
@@ -355,8 +366,8 @@ class ClientServer:
         """Asks the gate about a greeting, and answers it. False: a task does so, once the gate can tell."""
         visit, gate = client.visit, self.door.gate
         # Without TLS the peer port trusts every host too, so a peer's host is all the proof that there is.
-        is_from_node = bool(hello.caller_address) and gate.credentials is None and self._is_peer(
-            visit.shown.address
+        is_from_node = (
+            bool(hello.caller_address) and gate.credentials is None and self._is_peer(visit.shown.address)
         )
         visit.shown, token = introduced(visit.shown, hello, is_from_node)
         found = gate.look(visit.shown, token)
@@ -412,7 +423,8 @@ class ClientServer:
             raise self.door.refuse(visit, found, token)
         if token and not found.token:
             log.warning(
-                "client served although access control would refuse it", host=found.address,
+                "client served although access control would refuse it",
+                host=found.address,
                 reason=BAD_TOKEN.text,
             )
         self.door.admit(visit, found, visit.end)
@@ -427,7 +439,11 @@ class ClientServer:
         protocol = client.protocol
         protocol.negotiated = negotiate(hello.capabilities, self._capabilities)
         welcome = Welcome(
-            protocol.negotiated.version, shard_map.cluster_id, self._node, self._boot_id, shard_map.version,
+            protocol.negotiated.version,
+            shard_map.cluster_id,
+            self._node,
+            self._boot_id,
+            shard_map.version,
             capabilities=self._capabilities if hello.has_range else None,
         )
         if self._last_welcome[0] != welcome:

@@ -232,9 +232,7 @@ class StandbyPorts(SystemNetwork):
                 self._note_head()
             nursery.cancel_scope.cancel()
 
-    async def _accept(
-        self, name: str, listener: Any, target: Address, start: Callable[..., None]
-    ) -> None:
+    async def _accept(self, name: str, listener: Any, target: Address, start: Callable[..., None]) -> None:
         active = active_report(self._roles.look)
         key = b"" if active is None else Ports.decode(active.ports).relay_key
         patience_s, due_s = self._roles.settings.takeover_ms / 1000 + 2 * DIAL_S, math.inf

@@ -40,8 +40,14 @@ class CutLinks:
     """Asks the peers of one node."""
 
     def __init__(
-        self, engine: Engine, gate: Gate, address: str, dial: Callable[[str], Awaitable[ByteLink]], *,
-        clock: Clock, random: Random,
+        self,
+        engine: Engine,
+        gate: Gate,
+        address: str,
+        dial: Callable[[str], Awaitable[ByteLink]],
+        *,
+        clock: Clock,
+        random: Random,
     ) -> None:
         """``dial`` connects to this node, whose ``address`` that is."""
         self._engine: Final = engine

@@ -112,7 +112,14 @@ class Waker:
     """
 
     __slots__ = (
-        "_direct", "_ended", "_is_called", "_is_held", "_is_running", "_is_sleeping", "_poller", "_works",
+        "_direct",
+        "_ended",
+        "_is_called",
+        "_is_held",
+        "_is_running",
+        "_is_sleeping",
+        "_poller",
+        "_works",
     )
 
     def __init__(self, poller: Poller, direct: DirectWait | None = None) -> None:
@@ -218,7 +225,11 @@ class Driver:
     """Runs one engine and carries out its effects."""
 
     def __init__(
-        self, engine: Rounds, leaderships: Leaderships, waker: Waker, effects: EffectRunner,
+        self,
+        engine: Rounds,
+        leaderships: Leaderships,
+        waker: Waker,
+        effects: EffectRunner,
         ready: Callable[[], object],
     ) -> None:
         """Every caller that puts something into the engine's inbox calls ``waker.wake``. ``ready`` is called

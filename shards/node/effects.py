@@ -39,7 +39,10 @@ class EffectRunner:
     __slots__ = ("_clients", "_names", "_peers", "_traced", "sync_requested")
 
     def __init__(
-        self, peers: PeerSender, clients: ClientSender, names: Mapping[NodeId, str],
+        self,
+        peers: PeerSender,
+        clients: ClientSender,
+        names: Mapping[NodeId, str],
         traced: Callable[[Sequence[TracedCall]], object] | None = None,
     ) -> None:
         """``names`` has the names of all nodes, and changes with the cluster. ``traced`` makes spans."""

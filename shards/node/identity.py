@@ -69,14 +69,20 @@ async def find_identity(
     else:
         node_ids = {info.name: info.id for info in admission.nodes} | {config.name: admission.node}
     info = NodeInfo(
-        node_ids[config.name], config.name, address_text(config.advertise),
-        address_text(config.cluster[config.name]), directory.store_id,
+        node_ids[config.name],
+        config.name,
+        address_text(config.advertise),
+        address_text(config.cluster[config.name]),
+        directory.store_id,
     )
     return Identity(info, boot_id, node_ids, admission)
 
 
 async def _admission(
-    config: NodeConfig, platform: Platform, directory: NodeRecord, boot_id: bytes,
+    config: NodeConfig,
+    platform: Platform,
+    directory: NodeRecord,
+    boot_id: bytes,
     credentials: Credentials | None,
 ) -> Admission | None:
     """The first start with ``--join`` waits until the cluster admits the node. Later ones only take new
@@ -90,27 +96,42 @@ async def _admission(
             "start it without --join, or use an empty directory"
         )
     hello = Hello(
-        version=PEER_VERSION, purpose=Purpose.JOIN, name=config.name, expected="",
-        store_id=directory.store_id, boot_id=boot_id, levels=OWN_LEVELS,
-        cluster_id=b"" if stored is None else stored.cluster_id, node=0 if stored is None else stored.node,
+        version=PEER_VERSION,
+        purpose=Purpose.JOIN,
+        name=config.name,
+        expected="",
+        store_id=directory.store_id,
+        boot_id=boot_id,
+        levels=OWN_LEVELS,
+        cluster_id=b"" if stored is None else stored.cluster_id,
+        node=0 if stored is None else stored.node,
     )
     request = JoinRequest(
-        address_text(config.advertise), address_text(config.cluster[config.name]), config.spare,
+        address_text(config.advertise),
+        address_text(config.cluster[config.name]),
+        config.spare,
         config.labels or (),
     )
     if stored is None:
         await check_ports(config, platform.network)  # Otherwise the cluster gets a member that cannot start.
     try:
         admitted = await ask_to_join(
-            platform.network, config.join, hello, request, platform.random, insist=stored is None,
+            platform.network,
+            config.join,
+            hello,
+            request,
+            platform.random,
+            insist=stored is None,
             credentials=credentials,
         )
     except StartError:
         directory.unbind()  # The next attempt may use another name.
         raise
     if stored is not None:
-        return stored if admitted is None else stored._replace(
-            nodes=admitted.nodes, system_nodes=admitted.system_nodes
+        return (
+            stored
+            if admitted is None
+            else stored._replace(nodes=admitted.nodes, system_nodes=admitted.system_nodes)
         )
     if admitted is not None:
         try:
@@ -143,16 +164,23 @@ def take_place(
 def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: Engine) -> Started:
     addresses = {name: address_text(address) for name, address in config.cluster.items()}
     state = engine.cluster
-    if founding is not None and state is not None and (
-        state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name}
+    if (
+        founding is not None
+        and state is not None
+        and (state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name})
     ):
         # Group 0 lists the nodes now, so --cluster no longer has to name the initial members.
         listed = {info.name: info.peer_address for info in state.shard_map.nodes.values()} | addresses
         addresses = {name: listed.get(name, "") for name in founding}
     return Started(
-        name=config.name, client_address=address_text(config.advertise),
-        peer_address=addresses[config.name], cluster=tuple(sorted(addresses.items())), groups=config.groups,
-        replicas=config.replicas, together=config.together, data=str(config.data),
+        name=config.name,
+        client_address=address_text(config.advertise),
+        peer_address=addresses[config.name],
+        cluster=tuple(sorted(addresses.items())),
+        groups=config.groups,
+        replicas=config.replicas,
+        together=config.together,
+        data=str(config.data),
         ordering=config.ordering or RAFT,
     )
 
@@ -166,7 +194,8 @@ def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_initial_m
         log.warning(
             "the protocol was fixed when the cluster was founded; --ordering changes nothing: use `quorate "
             "snapshot save`, and `quorate snapshot restore --ordering`",
-            ordering=ordering_of(state), asked=config.ordering,
+            ordering=ordering_of(state),
+            asked=config.ordering,
         )
     if not is_initial_member or state.initial_replicas or state.initial_groups != state.next_group - 1:
         return  # The other options describe only the initial members and their groups.
@@ -174,18 +203,21 @@ def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_initial_m
     if len(groups) != config.groups:
         log.warning(
             "the number of groups was fixed when the cluster was founded; --groups changes nothing",
-            groups=len(groups), asked=config.groups,
+            groups=len(groups),
+            asked=config.groups,
         )
     leaders = {info.replicas[0][1] for info in groups}
     if len(groups) > 1 < len(shard_map.nodes) and config.together is not (len(leaders) == 1):
         log.warning(
             "where leaders belong was fixed when the cluster was founded; --leaders changes nothing",
-            leaders=leaders_text(len(leaders) == 1), asked=leaders_text(config.together),
+            leaders=leaders_text(len(leaders) == 1),
+            asked=leaders_text(config.together),
         )
     replicas = max((len(info.replicas) for info in groups), default=0)
     asked = min(config.replicas, len(shard_map.nodes))
     if groups and replicas != asked:
         log.warning(
             "the number of replicas was fixed when the cluster was founded; --replicas changes nothing",
-            replicas=replicas, asked=asked,
+            replicas=replicas,
+            asked=asked,
         )

@@ -27,8 +27,12 @@ class NamespaceUse:
     """Counts stored bytes, waiting calls and watches."""
 
     def __init__(
-        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,
-        watched: Callable[[], Iterable[PrimitiveId]], gateways: Sequence[GatewayUse] = (),
+        self,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        store: StoredStates,
+        watched: Callable[[], Iterable[PrimitiveId]],
+        gateways: Sequence[GatewayUse] = (),
     ) -> None:
         """``watched`` returns the primitive of each watch that this node serves."""
         self._gateways: Final = gateways

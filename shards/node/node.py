@@ -80,7 +80,9 @@ class RunningNode(NamedTuple):
 
 
 async def run_node(
-    config: NodeConfig, *, platform: Platform | None = None,
+    config: NodeConfig,
+    *,
+    platform: Platform | None = None,
     task_status: trio.TaskStatus[RunningNode] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs a node until cancelled. ``task_status`` is started when the store is open and the node listens.
@@ -96,11 +98,16 @@ async def run_node(
     try:
         with (
             short_pauses() if config.owns_process else nullcontext(),
-            platform.open_store(config) as storage, closing(platform.network.poller()) as poller,
+            platform.open_store(config) as storage,
+            closing(platform.network.poller()) as poller,
             _audit_file(config, storage.database) as audit,
         ):
             resources = Resources(
-                config=config, platform=platform, storage=storage, poller=poller, audit=audit,
+                config=config,
+                platform=platform,
+                storage=storage,
+                poller=poller,
+                audit=audit,
                 credentials=credentials_of(config),
             )
             try:
@@ -155,7 +162,10 @@ async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) 
 
 
 async def _serve(
-    parts: Parts, servers: Servers, listeners: Mapping[Endpoint, Listeners], syncer: Syncer,
+    parts: Parts,
+    servers: Servers,
+    listeners: Mapping[Endpoint, Listeners],
+    syncer: Syncer,
     task_status: trio.TaskStatus[RunningNode],
 ) -> None:
     config = parts.resources.config
@@ -170,9 +180,14 @@ async def _serve(
         for what, job in jobs_of(parts, [gateway.quota_use for gateway in servers.gateways]):
             nursery.start_soon(keep_running, what, job)
         running = RunningNode(
-            address=parts.address, ready=parts.ready, connect=parts.clients.connect,
-            serve=parts.clients.serve, waits_for=partial(waits_for, parts.engine, parts.peers),
-            cluster=parts.cluster, name=config.name, proven=parts.proven,
+            address=parts.address,
+            ready=parts.ready,
+            connect=parts.clients.connect,
+            serve=parts.clients.serve,
+            waits_for=partial(waits_for, parts.engine, parts.peers),
+            cluster=parts.cluster,
+            name=config.name,
+            proven=parts.proven,
         )
         task_status.started(running)
 

@@ -58,7 +58,10 @@ Beside = Callable[[RunningNode], Awaitable[None]]
 
 
 async def run_on_database(
-    config: NodeConfig, database: DatabaseConfig, beside: Beside, *,
+    config: NodeConfig,
+    database: DatabaseConfig,
+    beside: Beside,
+    *,
     task_status: trio.TaskStatus[DatabaseProcess] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs the process until cancelled. ``config.name`` names the process, and ``config.data`` is ignored.
@@ -70,8 +73,12 @@ async def run_on_database(
     platform = SystemPlatform()
     await prepare_node(config, platform.network)
     settings = RoleSettings(
-        config.name, address_text(config.advertise), release(), takeover_ms=round(database.takeover_s * 1000),
-        is_lossless=database.is_lossless, ports=describe_ports(config),
+        config.name,
+        address_text(config.advertise),
+        release(),
+        takeover_ms=round(database.takeover_s * 1000),
+        is_lossless=database.is_lossless,
+        ports=describe_ports(config),
     )
     with ExitStack() as opened:
         try:

@@ -83,13 +83,25 @@ class Parts:
         self.cluster: Final = _new_cluster_access(self.engine, self.waker)
 
         self.peers: Final = Peers(
-            founder, self.engine, name=config.name, store_id=identity.info.store_id, boot_id=identity.boot_id,
-            node_ids=identity.node_ids, clock=platform.clock, wake=self.waker.wake,
+            founder,
+            self.engine,
+            name=config.name,
+            store_id=identity.info.store_id,
+            boot_id=identity.boot_id,
+            node_ids=identity.node_ids,
+            clock=platform.clock,
+            wake=self.waker.wake,
         )
         self._has_peers = True
         self.mux: Final = Mux(
-            config.name, identity.peer_addresses(config), self.peers, platform.random, MuxTiming(),
-            network=platform.network, poller=resources.poller, credentials=resources.credentials,
+            config.name,
+            identity.peer_addresses(config),
+            self.peers,
+            platform.random,
+            MuxTiming(),
+            network=platform.network,
+            poller=resources.poller,
+            credentials=resources.credentials,
             announces_address=identity.may_have_new_address(self.engine.shard_map),
         )
 
@@ -101,9 +113,15 @@ class Parts:
     def _new_engine(self, identity: Identity) -> Engine:
         config, platform, storage = self.resources.config, self.resources.platform, self.resources.storage
         engine = Engine(
-            node=identity.info.id, boot_id=identity.boot_id, store=storage.store, clock=platform.clock,
-            random=platform.random, settings=_engine_settings(config, platform.salt),
-            process=self.description, audit=self.resources.audit, state_changed=self._follow,
+            node=identity.info.id,
+            boot_id=identity.boot_id,
+            store=storage.store,
+            clock=platform.clock,
+            random=platform.random,
+            settings=_engine_settings(config, platform.salt),
+            process=self.description,
+            audit=self.resources.audit,
+            state_changed=self._follow,
             level_raised=partial(_record_level, storage.directory),
         )
         engine.counts.traces.are_exported = config.tracing
@@ -115,16 +133,23 @@ class Parts:
             engine.propose, self.waker.wake, lambda: None if engine.cluster is None else engine.timing
         )
         return Gate(
-            lambda: NO_ACCESS if engine.cluster is None else engine.cluster.access, news=news,
-            audit=self.resources.audit, credentials=self.resources.credentials,
+            lambda: NO_ACCESS if engine.cluster is None else engine.cluster.access,
+            news=news,
+            audit=self.resources.audit,
+            credentials=self.resources.credentials,
             relay_key=b"" if database is None else database.relay_key,
         )
 
     def _new_client_server(self) -> ClientServer:
         engine, database = self.engine, self.resources.storage.database
         return ClientServer(
-            engine, Door(self.gate, "this node", self.limits), node=engine.node, boot_id=engine.boot_id,
-            wake=self.waker.wake, transfer=self.resources.platform.network, poller=self.resources.poller,
+            engine,
+            Door(self.gate, "this node", self.limits),
+            node=engine.node,
+            boot_id=engine.boot_id,
+            wake=self.waker.wake,
+            transfer=self.resources.platform.network,
+            poller=self.resources.poller,
             is_peer=self.mux.is_peer,
             refusal=None if database is None else Rollbacks(engine, database.client_is_ahead).refusal,
         )
@@ -197,8 +222,12 @@ def _new_waker(config: NodeConfig, poller: Poller) -> Waker:
 
 def _new_cluster_access(engine: Engine, waker: Waker) -> ClusterAccess:
     return ClusterAccess(
-        engine.node, engine.cluster_view, engine.groups, engine.forwarding.connected_peers,
-        propose=engine.propose, wake=waker.wake,
+        engine.node,
+        engine.cluster_view,
+        engine.groups,
+        engine.forwarding.connected_peers,
+        propose=engine.propose,
+        wake=waker.wake,
     )
 
 

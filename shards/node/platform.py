@@ -161,9 +161,7 @@ def _chosen_salt() -> bytes:
     return bytes.fromhex(text.zfill(32)) if text else b""
 
 
-def _start_error(
-    config: NodeConfig, error: DirectoryRefused | StoreDamaged
-) -> StartError | NodeRemoved:
+def _start_error(config: NodeConfig, error: DirectoryRefused | StoreDamaged) -> StartError | NodeRemoved:
     if isinstance(error, RemovedFromCluster):
         return NodeRemoved(str(error))
     if isinstance(error, InUse):

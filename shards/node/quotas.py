@@ -50,7 +50,10 @@ class QuotaMeter:
     """Keeps the record of namespaces that have reached a quota."""
 
     def __init__(
-        self, address: str, dial: Callable[[str], Any], cluster: ClusterAccess,
+        self,
+        address: str,
+        dial: Callable[[str], Any],
+        cluster: ClusterAccess,
         used: dict[str, dict[str, int]],
     ) -> None:
         """``dial`` connects to a node. ``used`` takes what each namespace uses, by kind."""
@@ -141,7 +144,8 @@ class QuotaMeter:
             log.info("not all nodes say what namespaces with quotas use", partitions=missing)
             return {}
         return {
-            kind: found[kind] for kind in KINDS
+            kind: found[kind]
+            for kind in KINDS
             if kind in found and (kind != Kind.BYTES or (stored and not found["uncounted"]))
         }
 

@@ -51,7 +51,8 @@ class Servers:
 def import_servers(config: NodeConfig) -> None:
     """Imports the modules that :class:`Servers` will need."""
     for is_needed, module in (
-        (config.etcd, "etcd.gateway"), (config.grpc, "api.port"),
+        (config.etcd, "etcd.gateway"),
+        (config.grpc, "api.port"),
         (config.admin or config.health, "monitoring.http_port"),
     ):
         if is_needed:
@@ -61,9 +62,17 @@ def import_servers(config: NodeConfig) -> None:
 def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
     config = parts.resources.config
     return MeasuredNode(
-        name=config.name, data=config.data, engine=parts.engine, clients=parts.clients, peers=parts.mux,
-        cluster=parts.cluster, audit=parts.resources.audit, certificates=parts.certificates, etcd={},
-        grpc=None if grpc is None else grpc.counts, database=parts.resources.storage.database,
+        name=config.name,
+        data=config.data,
+        engine=parts.engine,
+        clients=parts.clients,
+        peers=parts.mux,
+        cluster=parts.cluster,
+        audit=parts.resources.audit,
+        certificates=parts.certificates,
+        etcd={},
+        grpc=None if grpc is None else grpc.counts,
+        database=parts.resources.storage.database,
         siblings=config.siblings,
     )
 
@@ -78,7 +87,9 @@ def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, 
     names = config.name, config.advertise[0], config.cluster[config.name][0]
     if config.admin is not None:
         admin = HttpPort(
-            node, host_names(*names, config.admin[0]), parts.gate,
+            node,
+            host_names(*names, config.admin[0]),
+            parts.gate,
             needs_tls=admin_needs_tls(config, config.admin),
             console=Console(node, parts.address, parts.clients.connect),
         )
@@ -94,8 +105,14 @@ def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
 
     resources = parts.resources
     return Gateway(
-        node, parts.address, namespace, parts.clients.connect, random=resources.platform.random,
-        poller=resources.poller, soon=parts.waker.soon, settings=resources.config.etcd_settings,
+        node,
+        parts.address,
+        namespace,
+        parts.clients.connect,
+        random=resources.platform.random,
+        poller=resources.poller,
+        soon=parts.waker.soon,
+        settings=resources.config.etcd_settings,
         door=Door(parts.gate, "the port for etcd", parts.limits),
     )
 
@@ -104,7 +121,11 @@ def _grpc_api(parts: Parts) -> GrpcPort:
     from quorate.shards.frontends.api.port import GrpcPort
 
     return GrpcPort(
-        parts.engine, parts.address, parts.ready, parts.clients.connect, poller=parts.resources.poller,
+        parts.engine,
+        parts.address,
+        parts.ready,
+        parts.clients.connect,
+        poller=parts.resources.poller,
         door=Door(parts.gate, "the port for gRPC", parts.limits),
         follows_standby=parts.resources.storage.database is not None,
     )

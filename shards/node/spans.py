@@ -44,16 +44,22 @@ class ServedSpans:
 
     def _make(self, call: TracedCall, context: bytes, epoch_ns: int, now_us: int) -> None:
         parent = SpanContext(
-            int.from_bytes(context[:16], "big"), int.from_bytes(context[16:24], "big"), is_remote=True,
+            int.from_bytes(context[:16], "big"),
+            int.from_bytes(context[16:24], "big"),
+            is_remote=True,
             trace_flags=TraceFlags(context[24]),
         )
         if not parent.is_valid:
             return
         span = self._tracer.start_span(
-            call.operation, context=trace.set_span_in_context(NonRecordingSpan(parent)), kind=SpanKind.SERVER,
+            call.operation,
+            context=trace.set_span_in_context(NonRecordingSpan(parent)),
+            kind=SpanKind.SERVER,
             start_time=epoch_ns + call.arrived_us * 1000,
             attributes={
-                "db.system.name": "quorate", "quorate.node": self._name, "quorate.group": call.group,
+                "db.system.name": "quorate",
+                "quorate.node": self._name,
+                "quorate.group": call.group,
                 "quorate.entry_records": call.together,
             },
         )

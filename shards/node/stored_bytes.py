@@ -54,7 +54,7 @@ class StoredBytes:
     """Counts the partitions that the leader of group 0 asks for."""
 
     def __init__(
-        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,
+        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates
     ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -143,7 +143,8 @@ class StoredBytes:
         if known is not None and (events is None or (known.epoch, known.events) != (epoch, events)):
             known = None
         if (
-            known is not None and known.is_settled
+            known is not None
+            and known.is_settled
             and instance[0] != MachineMachine.TYPE  # Those of users need not emit an event for each change.
         ):
             return known._replace(applied=index)

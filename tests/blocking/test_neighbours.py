@@ -28,8 +28,12 @@ pytestmark = pytest.mark.cluster
 
 def run(node, program):
     return subprocess.run(
-        [sys.executable, "-c", program], env=environment(QUORATE_URL=node.url), capture_output=True,
-        text=True, timeout=GUARD_S, check=False,
+        [sys.executable, "-c", program],
+        env=environment(QUORATE_URL=node.url),
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
+        check=False,
     )
 
 
@@ -59,13 +63,16 @@ holders[2].join()
 
 
 def test_an_exit_handler_from_before_the_import_still_has_the_client(node, client):
-    done = run(node, """
+    done = run(
+        node,
+        """
 import atexit, multiprocessing.util
 atexit.register(lambda: print(grant.state, client.counter("at exit").increment()))
 import quorate.blocking
 client = quorate.blocking.connect(session_timeout=3600)
 grant = client.lock("until exit").acquire()
-""")
+""",
+    )
     assert (done.stdout, done.stderr) == ("connected 1\n", "")
     assert client.lock("until exit").try_acquire() is not None
 
@@ -107,7 +114,8 @@ with quorate.blocking.connect(session_timeout=4) as client, client.lock("frozen 
         is_renewed(grant)
     is_renewed(grant)
 """,
-    **{loop: f"""
+    **{
+        loop: f"""
 import anyio, quorate
 async def main():
     async with quorate.connect(session_timeout=4) as client, client.lock("frozen {loop}") as grant:
@@ -115,7 +123,9 @@ async def main():
             await anyio.to_thread.run_sync(is_renewed, grant)
         await anyio.to_thread.run_sync(is_renewed, grant)
 anyio.run(main, backend="{loop}")
-""" for loop in ("asyncio", "trio")},
+"""
+        for loop in ("asyncio", "trio")
+    },
 }
 
 
@@ -130,13 +140,16 @@ def test_leases_are_renewed_while_a_test_stops_the_clock_and_afterwards(node, st
 @pytest.mark.parametrize("first", ["", "import quorate.blocking"])
 def test_gevent_is_refused_by_name_however_it_patches(node, options, first):
     pytest.importorskip("gevent")
-    done = run(node, f"""
+    done = run(
+        node,
+        f"""
 {first}
 from gevent import monkey
 monkey.patch_all({options})
 import quorate.blocking
 quorate.blocking.connect().counter("green").get()
-""")
+""",
+    )
     assert "RuntimeError: gevent has replaced" in done.stderr.splitlines()[-1]
 
 
@@ -165,7 +178,9 @@ def test_calls_and_watches_fail_when_another_cluster_has_taken_the_address():
 @pytest.mark.parametrize("first", ["", "check()"])
 def test_dates_are_stored_under_freezegun_and_after_it(node, first):
     pytest.importorskip("freezegun")
-    done = run(node, f"""
+    done = run(
+        node,
+        f"""
 from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
@@ -185,7 +200,8 @@ def check():
 with freezegun.freeze_time("2020-01-01"):
     check()
 check()
-""")
+""",
+    )
     assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -286,7 +302,9 @@ def test_leaving_a_block_in_an_outage_ends_with_the_lease(is_task):
 
 
 def test_the_clients_thread_imports_nothing_that_a_fork_could_cut_short(node):
-    done = run(node, """
+    done = run(
+        node,
+        """
 import datetime, os, sys, threading, quorate.blocking
 
 def note(event, arguments):
@@ -301,12 +319,15 @@ with client.lock("no imports"), client.locks("no", "more imports"), entries.watc
     next(events), list(entries.items()), jobs.submit(1), client.transact((shop.counter("c").add, 1))
     with jobs.take(), entries.cached(), client.election("of imports").campaign():
         pass
-""")
+""",
+    )
     assert (done.returncode, done.stdout) == (0, ""), done.stderr
 
 
 def test_a_client_that_could_not_start_tries_again_at_the_next_call(node):
-    done = run(node, """
+    done = run(
+        node,
+        """
 import errno, resource, quorate.blocking
 
 counter, limits = quorate.blocking.connect().counter("starts"), resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -317,12 +338,15 @@ except OSError as error:
     print(errno.errorcode[error.errno])
 resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 print(counter.increment())
-""")
+""",
+    )
     assert done.stdout.split() == ["EMFILE", "1"], done.stderr
 
 
 def test_a_generator_that_is_in_a_block_at_the_exit_prints_nothing(node):
-    done = run(node, """
+    done = run(
+        node,
+        """
 import quorate.blocking
 
 def rows():
@@ -331,7 +355,8 @@ def rows():
 
 reading = rows()
 next(reading)
-""")
+""",
+    )
     assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -359,7 +384,7 @@ def test_tasks_that_a_callback_starts_in_another_loop_call_for_themselves(client
             await other.queue("of a woken task").offer(1)
             each = client.submit(
                 entries.watch().each,
-                lambda _: started.put(asyncio.run_coroutine_threadsafe(work(other), loop))
+                lambda _: started.put(asyncio.run_coroutine_threadsafe(work(other), loop)),
             )
             entries.put("now", 1)
             assert await asyncio.wrap_future(started.get(timeout=GUARD_S)) == (None, 1)
@@ -370,7 +395,9 @@ def test_tasks_that_a_callback_starts_in_another_loop_call_for_themselves(client
 
 
 def test_a_forked_worker_with_an_idle_thread_pool_closes_its_client(node):
-    done = run(node, """
+    done = run(
+        node,
+        """
 import concurrent.futures, multiprocessing, quorate.blocking
 
 client, pool = quorate.blocking.connect(session_timeout=600), concurrent.futures.ThreadPoolExecutor(1)
@@ -379,5 +406,6 @@ worker = multiprocessing.get_context("fork").Process(target=lambda: pool.submit(
 worker.start()
 worker.join()
 print(worker.exitcode, lock.holder())
-""")
+""",
+    )
     assert done.stdout == "0 None\n", done.stderr

@@ -34,8 +34,10 @@ def mixed_calls(client, name, count, between=lambda number: None):
             number, key = len(futures), chance.randrange(2)
             between(number)
             arguments, result = {
-                "get_and_put": ((key, number), model.get(key)), "get": ((key,), model.get(key)),
-                "put_many": (({key: number},), None), "get_many": (([key],), ...),
+                "get_and_put": ((key, number), model.get(key)),
+                "get": ((key,), model.get(key)),
+                "put_many": (({key: number},), None),
+                "get_many": (([key],), ...),
                 "compute": ((key, lambda _, number=number: number), None),
             }[kind]
             if kind in ("get_and_put", "put_many", "compute"):
@@ -89,10 +91,14 @@ def test_a_removal_that_has_to_find_the_stored_form_keeps_its_place(client):
     stored, equal = {"b": 1, "a": 2}, {"a": 2, "b": 1}
     entries.put("k", stored)
     client.multimap("other forms too").put("k", stored)
-    assert results([
-        client.submit(entries.remove, "k", value=equal), client.submit(entries.put, "k", 1),
-        client.submit(several.remove, "k", equal), client.submit(several.put, "k", equal),
-    ])[::2] == [True, True]
+    assert results(
+        [
+            client.submit(entries.remove, "k", value=equal),
+            client.submit(entries.put, "k", 1),
+            client.submit(several.remove, "k", equal),
+            client.submit(several.put, "k", equal),
+        ]
+    )[::2] == [True, True]
     assert entries.get("k") == 1 and list(several.get("k")) == [equal]
 
 

@@ -30,8 +30,12 @@ def interrupt_soon():
 def start(node: Cluster, program: str) -> subprocess.Popen[str]:
     """Runs a program, which finds the cluster in its environment."""
     return subprocess.Popen(
-        [sys.executable, "-W", "error", "-c", START + program], env=environment(QUORATE_URL=node.url),
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        [sys.executable, "-W", "error", "-c", START + program],
+        env=environment(QUORATE_URL=node.url),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
     )
 
 
@@ -121,7 +125,9 @@ def test_processes_that_python_did_not_fork_have_sessions_of_their_own(node: Clu
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_workers_of_multiprocessing_share_a_global_client(node: Cluster, tmp_path: Path, method: str) -> None:
     program = tmp_path / "program.py"
-    program.write_text(START + f"""
+    program.write_text(
+        START
+        + f"""
 from multiprocessing import get_context
 
 def work(number):
@@ -133,10 +139,15 @@ if __name__ == "__main__":
     with get_context("{method}").Pool(3) as pool:
         pool.map(work, range(10))
     print(visits.get())
-""")
+"""
+    )
     done = subprocess.run(
-        [sys.executable, program], env=environment(QUORATE_URL=node.url), capture_output=True, text=True,
-        timeout=60, check=False,
+        [sys.executable, program],
+        env=environment(QUORATE_URL=node.url),
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
     )
     assert (done.stdout, done.stderr) == ("45\n", "")
 
@@ -210,7 +221,9 @@ WAITS = {
 def test_an_interrupt_ends_a_waiting_call(node: Cluster, client: Client, wait: str) -> None:
     lock = client.lock("lock")
     with lock:
-        process = start(node, f"""
+        process = start(
+            node,
+            f"""
 visits.get()
 try:
     interrupt_soon()
@@ -219,7 +232,8 @@ except KeyboardInterrupt:
     print("interrupted", flush=True)
 assert visits.get() >= 0
 sys.stdin.read()
-""")
+""",
+        )
         assert process.stdout is not None
         assert process.stdout.readline() == "interrupted\n"
     grant = lock.try_acquire()
@@ -234,11 +248,16 @@ def test_an_interrupt_that_another_thread_receives_ends_a_waiting_call(
     node: Cluster, timeout: float | None
 ) -> None:
     """Python does not end the main thread's wait then. The same happens if the signal arrives just before."""
-    output = finish(start(node, f"""
+    output = finish(
+        start(
+            node,
+            f"""
 try:
     threading.Timer(0.2, signal.raise_signal, (signal.SIGINT,)).start()
     client.queue("empty").take(timeout={timeout})
 except KeyboardInterrupt:
     print("interrupted")
-"""))
+""",
+        )
+    )
     assert output == "interrupted\n"

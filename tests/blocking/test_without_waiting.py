@@ -29,7 +29,8 @@ WAITS = {
     "queue": (lambda c, name: c.queue(name).offer(1), lambda c, name: c.queue(name).take(timeout=0)),
     "task": (lambda c, n: c.work_queue(n).submit(1), lambda c, n: c.work_queue(n).take(timeout=0)),
     "work": (
-        lambda c, name: c.work_queue(name).submit(1), lambda c, name: next(c.work_queue(name).work(timeout=0))
+        lambda c, name: c.work_queue(name).submit(1),
+        lambda c, name: next(c.work_queue(name).work(timeout=0)),
     ),
     "latch": (
         lambda c, name: c.latch(name).count_down(),

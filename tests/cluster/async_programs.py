@@ -44,7 +44,9 @@ async def reach_middle(client: quorate.Client) -> None:
 async def count(client: quorate.Client) -> None:
     """Counts, and adds to values that only locks and the like protect."""
     guards: tuple[Acquirer[Any], ...] = (
-        client.lock("turn"), client.locks("left", "right"), client.semaphore("seat"),
+        client.lock("turn"),
+        client.locks("left", "right"),
+        client.semaphore("seat"),
         client.read_write_lock("page").write(),
     )
     for at in range(ROUNDS):
@@ -154,10 +156,12 @@ async def pay(client: quorate.Client, style: str) -> None:
         await reach_middle(client)
         while left:
             ann, bob = (await bank.transact([], [Get("ann"), Get("bob")])).results
-            left -= (await bank.transact(
-                [Check("ann", revision=ann.revision), Check("bob", revision=bob.revision)],
-                [Put("ann", ann.value - 1), Put("bob", bob.value + 1)],
-            )).held
+            left -= (
+                await bank.transact(
+                    [Check("ann", revision=ann.revision), Check("bob", revision=bob.revision)],
+                    [Put("ann", ann.value - 1), Put("bob", bob.value + 1)],
+                )
+            ).held
 
 
 async def sell(client: quorate.Client, style: str) -> None:

@@ -32,9 +32,12 @@ class Secured:
         self.running, self.folder = running, folder
         self.url = running.url
         for words in (
-            ("user", "set", "root", "admin"), ("role", "set", "shop", "write", "--prefix", "shop-"),
-            ("role", "set", "reader", "read", "--prefix", "shop-"), ("user", "set", "alice", "shop"),
-            ("user", "set", "bob", "reader"), ("user", "set", "carol", "shop"),
+            ("user", "set", "root", "admin"),
+            ("role", "set", "shop", "write", "--prefix", "shop-"),
+            ("role", "set", "reader", "read", "--prefix", "shop-"),
+            ("user", "set", "alice", "shop"),
+            ("user", "set", "bob", "reader"),
+            ("user", "set", "carol", "shop"),
         ):
             self.run(*words, user=None)
         for user in ("root", "alice", "bob", "carol"):
@@ -143,8 +146,10 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
     async def main() -> None:
         with trio.fail_after(GUARD_S):
             async with (
-                secured.client("alice") as alice, secured.client("carol") as carol,
-                await alice.lock("shop-l").acquire(), trio.open_nursery() as nursery,
+                secured.client("alice") as alice,
+                secured.client("carol") as carol,
+                await alice.lock("shop-l").acquire(),
+                trio.open_nursery() as nursery,
             ):
                 nursery.start_soon(carol.lock("shop-l").acquire)
                 while await alice.lock("shop-l").waiting() == 0:

@@ -24,7 +24,8 @@ def test_users_roles_and_tokens_are_set_listed_and_removed(run: Run, tmp_path: P
     assert code == 0 and token.startswith("quorate_")
     roles = json.loads(run("role", "ls", "-w", "json")[1])
     assert [(one["role"], one["right"], one["namespace"], one["type"], one["prefix"]) for one in roles] == [
-        ("admin", "admin", None, None, ""), ("shop", "write", "shop", "map", "o-"),
+        ("admin", "admin", None, None, ""),
+        ("shop", "write", "shop", "map", "o-"),
         ("shop", "read", "", None, ""),
     ]
     assert run("user", "ls", "-w", "simple")[1].splitlines()[-1].split("\t") == ["alice", "shop", "1"]

@@ -73,13 +73,32 @@ def test_holders_are_served_again_after_servers_exit(subject: str, workload: str
         pytest.skip(missing)
     file = tmp_path / "run.json"
     done = quorate(
-        "bench", "run", "--subjects", subject, "--workloads", workload, "--clients", "6", "--groups", "2",
-        "--seconds", "200ms", "--warm-up", "100ms", "--output", str(file), timeout=4 * GUARD_S,
+        "bench",
+        "run",
+        "--subjects",
+        subject,
+        "--workloads",
+        workload,
+        "--clients",
+        "6",
+        "--groups",
+        "2",
+        "--seconds",
+        "200ms",
+        "--warm-up",
+        "100ms",
+        "--output",
+        str(file),
+        timeout=4 * GUARD_S,
     )
     assert done.returncode == 0, done.stderr
     [found] = read(file).measurements
     assert found.cost is None, "a server was replaced"
     assert found.load.extra.keys() == {
-        "servers_cores", "per_client_bytes", "served_s", "serving_s", "locks_lost",
+        "servers_cores",
+        "per_client_bytes",
+        "served_s",
+        "serving_s",
+        "locks_lost",
     }
     assert found.load.extra["locks_lost"] == 0

@@ -67,9 +67,25 @@ async def test_every_change_reaches_every_watcher_once(node: Node) -> None:
 def test_a_run_with_a_killed_node_keeps_its_results(tmp_path: Path) -> None:
     file = tmp_path / "run.json"
     done = quorate(
-        "bench", "run", "--subjects", "quorate", "--workloads", "write,recovery", "--callers", "4",
-        "--groups", "2", "--seconds", "1s", "--warm-up", "100ms", "--output", str(file),
-        "--data", str(tmp_path), timeout=2 * GUARD_S,
+        "bench",
+        "run",
+        "--subjects",
+        "quorate",
+        "--workloads",
+        "write,recovery",
+        "--callers",
+        "4",
+        "--groups",
+        "2",
+        "--seconds",
+        "1s",
+        "--warm-up",
+        "100ms",
+        "--output",
+        str(file),
+        "--data",
+        str(tmp_path),
+        timeout=2 * GUARD_S,
     )
     assert done.returncode == 0, done.stderr
     assert f"quorate: the results are in {file}" in done.stderr

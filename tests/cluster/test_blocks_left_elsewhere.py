@@ -59,20 +59,32 @@ async def blocks_of(client: Client) -> list[Any]:
     """One block of every type."""
     await client.work_queue("tasks").submit(1)
     return [
-        client.lock("lock"), client.lock("again", reentrant=True), client.locks("a", "b"),
-        client.read_write_lock("r").read(), client.read_write_lock("w").write(), client.semaphore("one"),
-        client.map("keys").lock("key"), client.election("leader").campaign(), client.map("cached").cached(),
-        await client.group("group").join("member"), await client.work_queue("tasks").take(),
-        await client.kv("kv").grant(), await client.barrier("round", parties=1).enter(),
+        client.lock("lock"),
+        client.lock("again", reentrant=True),
+        client.locks("a", "b"),
+        client.read_write_lock("r").read(),
+        client.read_write_lock("w").write(),
+        client.semaphore("one"),
+        client.map("keys").lock("key"),
+        client.election("leader").campaign(),
+        client.map("cached").cached(),
+        await client.group("group").join("member"),
+        await client.work_queue("tasks").take(),
+        await client.kv("kv").grant(),
+        await client.barrier("round", parties=1).enter(),
         client.map("keys").watch(),
     ]
 
 
 async def check_free(client: Client) -> None:
     for lock in (
-        client.lock("lock"), client.lock("again"), client.locks("a", "b"),
+        client.lock("lock"),
+        client.lock("again"),
+        client.locks("a", "b"),
         client.read_write_lock("r").write(),
-        client.read_write_lock("w").write(), client.semaphore("one"), client.map("keys").lock("key"),
+        client.read_write_lock("w").write(),
+        client.semaphore("one"),
+        client.map("keys").lock("key"),
     ):
         grant = await lock.try_acquire()
         assert grant is not None, lock

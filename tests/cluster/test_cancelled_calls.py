@@ -18,9 +18,23 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 @pytest.mark.parametrize("loop", LOOPS)
 def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: str, quorate_url: str) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "700",
-         "--loop", loop],
-        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
+        [
+            sys.executable,
+            "-m",
+            "quorate.bench.cancellations",
+            "--url",
+            quorate_url,
+            "--count",
+            "700",
+            "--loop",
+            loop,
+        ],
+        cwd=ROOT,
+        env=environment(),
+        capture_output=True,
+        text=True,
+        timeout=3 * GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is left of them" in done.stdout
@@ -29,9 +43,23 @@ def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: st
 @pytest.mark.parametrize("style", PROGRAMS)
 def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_url: str) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "100",
-         "--interrupt", style],
-        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
+        [
+            sys.executable,
+            "-m",
+            "quorate.bench.cancellations",
+            "--url",
+            quorate_url,
+            "--count",
+            "100",
+            "--interrupt",
+            style,
+        ],
+        cwd=ROOT,
+        env=environment(),
+        capture_output=True,
+        text=True,
+        timeout=3 * GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is lost" in done.stdout
@@ -68,7 +96,12 @@ assert signals
 
 def test_a_signal_at_the_start_of_a_finalizer_does_not_crash_the_program() -> None:
     done = subprocess.run(
-        [sys.executable, "-c", IN_FINALIZERS], cwd=ROOT, env=environment(), capture_output=True, text=True,
-        timeout=3 * GUARD_S, check=False,
+        [sys.executable, "-c", IN_FINALIZERS],
+        cwd=ROOT,
+        env=environment(),
+        capture_output=True,
+        text=True,
+        timeout=3 * GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stderr

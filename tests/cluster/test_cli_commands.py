@@ -91,8 +91,11 @@ def test_items_shows_every_entry_once(run: Run, format: str) -> None:
 def test_a_reader_that_goes_away_is_no_error(node: Node) -> None:
     command = " ".join((*COMMAND, "map", "items", "five", "-w", "jsonl"))
     done = subprocess.run(
-        ["bash", "-c", f"{command} | true"], env=environment(QUORATE_URL=node.url), capture_output=True,
-        timeout=GUARD_S, check=False,
+        ["bash", "-c", f"{command} | true"],
+        env=environment(QUORATE_URL=node.url),
+        capture_output=True,
+        timeout=GUARD_S,
+        check=False,
     )
     assert done.stderr == b""
 
@@ -150,8 +153,12 @@ def start_lock_run(
     node: Node, name: str, *command: str, options: tuple[str, ...] = ()
 ) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [*COMMAND, "lock", "run", name, *options, "--", *command], stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, env=environment(QUORATE_URL=node.url),
+        [*COMMAND, "lock", "run", name, *options, "--", *command],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        stdin=subprocess.DEVNULL,
+        text=True,
+        env=environment(QUORATE_URL=node.url),
     )
 
 
@@ -275,7 +282,8 @@ def test_without_a_quorum_a_write_is_code_6_and_a_read_code_5() -> None:
             other.kill()
         hint = "`quorate status` shows the nodes that are up"
         assert run_on(own, "counter", "add", "c", *limit("2s"))[::2] == (
-            6, f"quorate: no answer within 2 s; the change may or may not have taken effect; {hint}\n"
+            6,
+            f"quorate: no answer within 2 s; the change may or may not have taken effect; {hint}\n",
         )
         asked = run_on(own, "counter", "get", "c", *limit("2s"))
         assert asked == (5, "", f"quorate: no answer within 2 s; {hint}\n")

@@ -154,7 +154,8 @@ def test_a_task_that_no_variable_can_hold_fails(run: Run, tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     "words",
     [
-        ("log", "consume", "consumed", ""), ("lock", "run", "late", "--delay", "60000d", "--", "true"),
+        ("log", "consume", "consumed", ""),
+        ("lock", "run", "late", "--delay", "60000d", "--", "true"),
         ("work-queue", "run", "late-tasks", "--retry-in", "60000d", "--", "true"),
     ],
 )
@@ -190,7 +191,9 @@ def test_offering_to_a_full_queue_is_code_4(run: Run) -> None:
 
 def test_a_taker_waits_and_leaves_the_queue_at_its_limit(run: Run) -> None:
     assert run("queue", "take", "later", *limit("300ms")) == (
-        4, "", "quorate: nothing arrived within 0.3 s\n"
+        4,
+        "",
+        "quorate: nothing arrived within 0.3 s\n",
     )
     run("queue", "offer", "later", "x")
     assert run("queue", "take", "later") == (0, "x\n", "")
@@ -198,12 +201,13 @@ def test_a_taker_waits_and_leaves_the_queue_at_its_limit(run: Run) -> None:
 
 @pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
-def test_an_interrupted_take_removes_nothing(
-    run: Run, node: Node, number: signal.Signals, code: int
-) -> None:
+def test_an_interrupted_take_removes_nothing(run: Run, node: Node, number: signal.Signals, code: int) -> None:
     name = f"left{code}"
     with subprocess.Popen(
-        [*COMMAND, "queue", "take", name], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        [*COMMAND, "queue", "take", name],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
         env=environment(QUORATE_URL=node.url),
     ) as taker:
         while run("primitive", "info", name)[0] != 0:
@@ -242,7 +246,10 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
     command = "echo $QUORATE_NAME $QUORATE_FENCING_TOKEN; read line"
     with subprocess.Popen(
         [*COMMAND, "election", "run", "e", "--data", '{"host": "h1"}', "--", "sh", "-c", command],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment(QUORATE_URL=node.url),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        env=environment(QUORATE_URL=node.url),
     ) as leader:
         assert leader.stdout is not None
         name, term = leader.stdout.readline().split()
@@ -258,7 +265,10 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
 def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node) -> None:
     with subprocess.Popen(
         [*COMMAND, "election", "run", "ended", "--", "sh", "-c", "echo up; sleep 180"],
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
         env=environment(QUORATE_URL=node.url),
     ) as leader:
         assert leader.stdout is not None
@@ -340,7 +350,10 @@ def test_top_shows_the_cluster_and_ends_by_its_count(run: Run) -> None:
 
 def test_an_interrupt_ends_top_and_watches_silently(node: Node) -> None:
     with subprocess.Popen(
-        [*COMMAND, "top", "-w", "jsonl"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        [*COMMAND, "top", "-w", "jsonl"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
         env=environment(QUORATE_URL=node.url),
     ) as top:
         assert top.stdout is not None
@@ -368,7 +381,8 @@ def test_primitives_are_listed_by_name_and_type_and_can_be_deleted(run: Run) -> 
     assert run("primitive", "ls", "ls/", "--type", "counter", "-w", "simple")[1] == "ls/c\tcounter\t0\n"
     assert len(run("primitive", "ls", "--limit", "2", "-w", "simple")[1].splitlines()) == 2
     assert run("primitive", "ls", "--type", "nonsense")[::2] == (
-        2, "quorate: there is no primitive of type 'nonsense'\n"
+        2,
+        "quorate: there is no primitive of type 'nonsense'\n",
     )
     assert json.loads(run("primitive", "info", "ls/m", "-w", "json")[1])["size"] == 1
     assert run("primitive", "delete", "ls/m") == (0, "", "")
@@ -421,9 +435,22 @@ def test_a_plan_for_a_balanced_cluster_says_that_there_is_nothing_to_do(run: Run
 def holding(node: Node, name: str, session_timeout: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """A ``lock run`` whose command runs, and its session."""
     with subprocess.Popen(
-        [*COMMAND, "lock", "run", name, "--session-timeout", session_timeout, "--", "sh", "-c",
-         "echo $QUORATE_SESSION; sleep 180"],
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        [
+            *COMMAND,
+            "lock",
+            "run",
+            name,
+            "--session-timeout",
+            session_timeout,
+            "--",
+            "sh",
+            "-c",
+            "echo $QUORATE_SESSION; sleep 180",
+        ],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
         env=environment(QUORATE_URL=node.url),
     ) as holder:
         assert holder.stdout is not None
@@ -454,7 +481,8 @@ def test_an_unknown_session_is_code_3_and_a_bad_id_code_2(run: Run) -> None:
         assert run("session", command, "0" * 32)[0] == 3
         assert run("session", command, "0" * 31)[0] == 3
         assert run("session", command, "nonsense")[::2] == (
-            2, "quorate: 'nonsense' is not a session id: expected up to 32 hexadecimal digits\n"
+            2,
+            "quorate: 'nonsense' is not a session id: expected up to 32 hexadecimal digits\n",
         )
 
 

@@ -40,8 +40,16 @@ def start(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Start]:
 
 def alone(data: Path, port: int, name: str = "n1") -> list[str]:
     return [
-        "--name", name, "--data", str(data), "--listen", f"127.0.0.1:{port}", "--peer",
-        f"127.0.0.1:{port + 100}", "--groups", "2",
+        "--name",
+        name,
+        "--data",
+        str(data),
+        "--listen",
+        f"127.0.0.1:{port}",
+        "--peer",
+        f"127.0.0.1:{port + 100}",
+        "--groups",
+        "2",
     ]
 
 
@@ -50,15 +58,21 @@ def member(
 ) -> list[str]:
     cluster = ",".join(f"n{one}=127.0.0.1:{port + 100 + one}" for one in names)
     return [
-        "--name", f"n{number}", "--data", str(data / f"n{number}"), "--listen", f"127.0.0.1:{port + number}",
-        "--cluster", cluster, "--groups", str(groups),
+        "--name",
+        f"n{number}",
+        "--data",
+        str(data / f"n{number}"),
+        "--listen",
+        f"127.0.0.1:{port + number}",
+        "--cluster",
+        cluster,
+        "--groups",
+        str(groups),
     ]
 
 
 @pytest.mark.long("scenarios", but_first=True)
-@pytest.mark.parametrize(
-    ("number", "code"), [(signal.SIGTERM, 0), (signal.SIGHUP, 0), (signal.SIGINT, 130)]
-)
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGHUP, 0), (signal.SIGINT, 130)])
 def test_it_says_ready_and_ends_by_a_signal(
     start: Start, tmp_path: Path, number: signal.Signals, code: int
 ) -> None:

@@ -23,7 +23,10 @@ class Follower:
 
     def __init__(self, node: Node, *arguments: str) -> None:
         self.process = subprocess.Popen(
-            [*COMMAND, *arguments, "-w", "jsonl"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+            [*COMMAND, *arguments, "-w", "jsonl"],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
             env=environment(QUORATE_URL=node.url),
         )
 
@@ -73,7 +76,9 @@ def test_a_watch_prints_changes_in_order_and_continues_from_its_position(
         run("map", *words)
     events = [watch.line() for _ in range(3)]
     assert [(one["kind"], one["value"], one["previous"]) for one in events] == [
-        ("put", 1, None), ("put", [2], 1), ("removed", None, [2])
+        ("put", 1, None),
+        ("put", [2], 1),
+        ("removed", None, [2]),
     ]
     assert events[0]["revision"] < events[1]["revision"] < events[2]["revision"]
     code, said = watch.end()

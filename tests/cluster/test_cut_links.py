@@ -43,9 +43,14 @@ def urls(cut, tmp_path):
     addresses = [f"127.0.0.1:{port + at}" for at in range(3)]
     with ExitStack() as stack:
         replicas = [
-            stack.enter_context(Replica(quorate.ReplicaConfig(
-                name=name, data=tmp_path / name, listen=address, cluster=peers, groups=3,
-            ))) for name, address in zip(peers, addresses, strict=True)
+            stack.enter_context(
+                Replica(
+                    quorate.ReplicaConfig(
+                        name=name, data=tmp_path / name, listen=address, cluster=peers, groups=3
+                    )
+                )
+            )
+            for name, address in zip(peers, addresses, strict=True)
         ]
         for replica in replicas:
             replica.ready(timeout=GUARD_S)

@@ -127,16 +127,24 @@ def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path
     with a_cluster(tmp_path, groups=1) as nodes:
         for at, name in enumerate(NAMES):
             create_node(certs, name, ("localhost",), 1)
-            nodes.start(name, more=[
-                f"--tls-ca={certs}/ca.crt", f"--tls-cert={certs}/{name}.crt", f"--tls-key={certs}/{name}.key",
-                # Spelled so, the node takes the address for one that others reach, and serves HTTPS.
-                f"--admin=LOCALHOST:{nodes.port + 5 + at}",
-            ])
+            nodes.start(
+                name,
+                more=[
+                    f"--tls-ca={certs}/ca.crt",
+                    f"--tls-cert={certs}/{name}.crt",
+                    f"--tls-key={certs}/{name}.key",
+                    # Spelled so, the node takes the address for one that others reach, and serves HTTPS.
+                    f"--admin=LOCALHOST:{nodes.port + 5 + at}",
+                ],
+            )
         nodes.wait_until_ready(*NAMES)
         url = nodes.url().replace("quorate:", "quorates:")
         url += f"?ca={certs}/ca.crt&cert={certs}/alice.crt&key={certs}/alice.key"
         for command in (
-            "user set alice admin", "access on", "role set looks read", "user set bob looks",
+            "user set alice admin",
+            "access on",
+            "role set looks read",
+            "user set bob looks",
             "token create bob",
         ):
             done = quorate_command(*command.split(), url=url)

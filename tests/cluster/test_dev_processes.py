@@ -61,8 +61,13 @@ def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path)
     with Dev(*data, nodes=1, groups=2) as dev:
         command = dev.wait_for("  (.* serve --name n2 .*)$")[1]
         added = subprocess.Popen(
-            f"exec {command} --until-eof --log-level error", shell=True, cwd="/", env=environment(),
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            f"exec {command} --until-eof --log-level error",
+            shell=True,
+            cwd="/",
+            env=environment(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
         )
         with added:
             assert added.stdout is not None

@@ -41,7 +41,9 @@ class Writer:
 
     def __init__(self, directory: Path) -> None:
         self.process = subprocess.Popen(
-            [sys.executable, "-W", "error", "-c", WRITER, str(directory)], stdout=subprocess.PIPE, text=True,
+            [sys.executable, "-W", "error", "-c", WRITER, str(directory)],
+            stdout=subprocess.PIPE,
+            text=True,
             env=environment(),
         )
         assert self.process.stdout is not None

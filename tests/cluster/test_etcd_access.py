@@ -39,17 +39,33 @@ class Secured:
         self.url = f"quorates://127.0.0.1:{port}?{query}"
         self.audit = folder / "audit.log"
         self.node = NodeProcess(
-            ["--name", "n1", "--data", str(folder / "n1"), "--listen", f"127.0.0.1:{port}",
-             "--etcd", self.address, "--audit", str(self.audit), f"--tls-cert={self.certs / 'n1.crt'}",
-             f"--tls-key={self.certs / 'n1.key'}", f"--tls-ca={self.certs / 'ca.crt'}"],
+            [
+                "--name",
+                "n1",
+                "--data",
+                str(folder / "n1"),
+                "--listen",
+                f"127.0.0.1:{port}",
+                "--etcd",
+                self.address,
+                "--audit",
+                str(self.audit),
+                f"--tls-cert={self.certs / 'n1.crt'}",
+                f"--tls-key={self.certs / 'n1.key'}",
+                f"--tls-ca={self.certs / 'ca.crt'}",
+            ],
             folder / "n1.log",
         )
 
     def prepare(self) -> None:
         self.node.wait_until_ready()
         for command in (
-            "role set team write --type etcd", "role set viewers read --type etcd", "user set root admin",
-            "user set writer team", "user set reader viewers", "access on",
+            "role set team write --type etcd",
+            "role set viewers read --type etcd",
+            "user set root admin",
+            "user set writer team",
+            "user set reader viewers",
+            "access on",
         ):
             self.run(command)
 

@@ -77,7 +77,8 @@ def test_a_request_that_grpc_takes_but_etcd_does_not_leaves_the_node_running(ask
             ("etcdserverpb.KV", "DeleteRange", {"key": large}),
             ("etcdserverpb.KV", "Txn", {"success": [{"request_put": {"key": b"k", "value": large}}]}),
             ("etcdserverpb.KV", "Txn", {"compare": [{"key": large}]}),
-            ("v3lockpb.Lock", "Lock", {"name": large}), ("v3electionpb.Election", "Leader", {"name": large}),
+            ("v3lockpb.Lock", "Lock", {"name": large}),
+            ("v3electionpb.Election", "Leader", {"name": large}),
             ("v3electionpb.Election", "Campaign", {"name": b"e", "value": large}),
         ]:
             _, text, _ = client.call(f"/{service}/{method}", encode(f"{method}Request", fields))

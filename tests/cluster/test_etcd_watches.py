@@ -73,11 +73,15 @@ def test_each_key_of_a_large_removal_has_one_event_whatever_earlier_steps_did(no
             client.ask("Txn", success=[{"request_put": {"key": key}} for key in keys[first : first + 100]])
         events = client.watch(b"z/", range_end=b"z0").events()
         with python.etcd().watch(prefix=b"z/") as all_keys, python.etcd().watch(keys[7]) as one_key:
-            client.ask("Txn", success=[
-                {"request_delete_range": {"key": keys[5]}}, {"request_put": {"key": b"z/new"}},
-                {"request_delete_range": {"key": b"z/", "range_end": keys[300]}},
-                {"request_delete_range": {"key": b"z/", "range_end": b"\x00"}},
-            ])
+            client.ask(
+                "Txn",
+                success=[
+                    {"request_delete_range": {"key": keys[5]}},
+                    {"request_put": {"key": b"z/new"}},
+                    {"request_delete_range": {"key": b"z/", "range_end": keys[300]}},
+                    {"request_delete_range": {"key": b"z/", "range_end": b"\x00"}},
+                ],
+            )
             client.ask("Put", key=keys[7])
             expected = [keys[5], b"z/new", *keys[:5], *keys[6:], b"z/new", keys[7]]
             assert [event["kv"]["key"] for event in islice(events, len(expected))] == expected

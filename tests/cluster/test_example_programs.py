@@ -37,7 +37,8 @@ class Example:
         name, *rest = arguments
         self.process = subprocess.Popen(
             [sys.executable, str(ROOT / "examples" / f"{name}.py"), "--url", url, *rest],
-            stdout=subprocess.PIPE, env=environment(),
+            stdout=subprocess.PIPE,
+            env=environment(),
         )
         self._output = b""
 
@@ -211,16 +212,21 @@ def test_no_second_has_more_than_five_calls_of_two_programs(quorate_url: str) ->
         example(quorate_url, "rate_limit", "--calls", "6") as one,
         example(quorate_url, "rate_limit", "--calls", "6") as two,
     ):
-        begun = sorted(datetime.strptime(running.line().split()[0], "%H:%M:%S.%f")
-                       for running in (one, two) for _ in range(6))
+        begun = sorted(
+            datetime.strptime(running.line().split()[0], "%H:%M:%S.%f")
+            for running in (one, two)
+            for _ in range(6)
+        )
     assert all(later - early >= timedelta(seconds=1) for early, later in zip(begun, begun[5:], strict=False))
 
 
 def test_one_of_two_processes_computes_a_result_that_both_share(quorate_url: str) -> None:
     programs = [
         subprocess.Popen(
-            [sys.executable, str(ROOT / "examples" / "shared_cache.py"), "march"], text=True,
-            stdout=subprocess.PIPE, env=environment(QUORATE_URL=quorate_url),
+            [sys.executable, str(ROOT / "examples" / "shared_cache.py"), "march"],
+            text=True,
+            stdout=subprocess.PIPE,
+            env=environment(QUORATE_URL=quorate_url),
         )
         for _ in range(2)
     ]
@@ -318,7 +324,8 @@ def test_all_see_the_bids_of_an_auction(monkeypatch: pytest.MonkeyPatch, tmp_pat
     ):
         assert follower.line() == "the doors are open"
         for who, amount, answer in (
-            ("ann", "10", "yours is the highest bid"), ("bob", "9", "somebody has bid more: ann 10"),
+            ("ann", "10", "yours is the highest bid"),
+            ("bob", "9", "somebody has bid more: ann 10"),
             ("bob", "12", "yours is the highest bid"),
         ):
             with example(cluster.url, "auction", "bid", "lamp", who, amount) as bidder:
@@ -349,8 +356,11 @@ class Server:
         self._log = log
         with log.open("wb") as output:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", *command], stdout=output, stderr=output,
-                env=environment(QUORATE_URL=url), start_new_session=True,
+                [sys.executable, "-m", *command],
+                stdout=output,
+                stderr=output,
+                env=environment(QUORATE_URL=url),
+                start_new_session=True,
             )
 
     def ask(self, method: str, path: str) -> tuple[int, Any]:
@@ -466,8 +476,11 @@ def test_each_file_is_counted_once_though_workers_are_killed_and_interrupted(
 
     def start() -> subprocess.Popen[str]:
         return subprocess.Popen(
-            [sys.executable, str(ROOT / "examples" / "worker_pool.py"), *files, pipe], text=True,
-            stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(QUORATE_URL=quorate_url),
+            [sys.executable, str(ROOT / "examples" / "worker_pool.py"), *files, pipe],
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=environment(QUORATE_URL=quorate_url),
             start_new_session=True,
         )
 

@@ -70,8 +70,19 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
 ) -> None:
     disk, port = disks[0], free_port(2)
     node = NodeProcess(
-        ["--name", "n1", "--data", str(disk / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "2",
-         "--admin", f"127.0.0.1:{port + 1}"], tmp_path / "err",
+        [
+            "--name",
+            "n1",
+            "--data",
+            str(disk / "n1"),
+            "--listen",
+            f"127.0.0.1:{port}",
+            "--groups",
+            "2",
+            "--admin",
+            f"127.0.0.1:{port + 1}",
+        ],
+        tmp_path / "err",
     )
 
     async def run() -> None:
@@ -91,9 +102,7 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
                 assert await users.get("alice") == bytes(4096)
                 assert await users.remove("alice")
                 # A program that starts now creates names that exist, and needs a lock that does not.
-                async with (
-                    quorate.connect(f"quorate://127.0.0.1:{port}") as other, other.lock("cleaning")
-                ):
+                async with quorate.connect(f"quorate://127.0.0.1:{port}") as other, other.lock("cleaning"):
                     assert await other.map("users").remove("dave")
                     await other.log("events").save("reader", 2)
             assert "[!] disk: it is full" in ready_text(port + 1)
@@ -169,8 +178,19 @@ def test_other_nodes_take_over_when_a_disk_is_full(disks: list[Path], tmp_path: 
     cluster = ",".join(f"n{at + 1}=127.0.0.1:{port + 100 + at}" for at in range(3))
     nodes = [
         NodeProcess(
-            ["--name", f"n{at + 1}", "--data", str(disk / "data"), "--listen", f"127.0.0.1:{port + at}",
-             "--cluster", cluster, "--groups", "6"], tmp_path / f"{at}.err",
+            [
+                "--name",
+                f"n{at + 1}",
+                "--data",
+                str(disk / "data"),
+                "--listen",
+                f"127.0.0.1:{port + at}",
+                "--cluster",
+                cluster,
+                "--groups",
+                "6",
+            ],
+            tmp_path / f"{at}.err",
         )
         for at, disk in enumerate(disks)
     ]

@@ -21,8 +21,18 @@ writes, which a node that has just become ready may still hold in memory."""
 
 def test_a_node_with_a_full_disk_stops_with_one_line_and_loses_nothing(tmp_path: Path) -> None:
     port = free_port(1)
-    arguments = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}",
-                 "--cluster", f"n1=127.0.0.1:{port + 100}", "--groups", "2"]
+    arguments = [
+        "--name",
+        "n1",
+        "--data",
+        str(tmp_path / "n1"),
+        "--listen",
+        f"127.0.0.1:{port}",
+        "--cluster",
+        f"n1=127.0.0.1:{port + 100}",
+        "--groups",
+        "2",
+    ]
     written: list[int] = []
 
     async def write_until_it_ends(node: NodeProcess) -> None:

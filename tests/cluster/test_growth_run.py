@@ -20,10 +20,32 @@ SECONDS = 0.3
 """Of each load. On a busy machine, counting begins some milliseconds after the load."""
 
 SMALL = [
-    "--sizes", "0.002", "--values", "128", "--seconds", str(SECONDS), "--compaction-seconds", "1",
-    "--compaction-keys", "500", "--idle-seconds", "0.1", "--idle-groups", "2", "--groups", "2",
-    "--nodes", "1", "--percent", "50", "--missed", "300,4000,100,1", "--scales", "0.0001",
-    "--only", ",".join(SECTIONS),
+    "--sizes",
+    "0.002",
+    "--values",
+    "128",
+    "--seconds",
+    str(SECONDS),
+    "--compaction-seconds",
+    "1",
+    "--compaction-keys",
+    "500",
+    "--idle-seconds",
+    "0.1",
+    "--idle-groups",
+    "2",
+    "--groups",
+    "2",
+    "--nodes",
+    "1",
+    "--percent",
+    "50",
+    "--missed",
+    "300,4000,100,1",
+    "--scales",
+    "0.0001",
+    "--only",
+    ",".join(SECTIONS),
 ]
 
 
@@ -106,9 +128,7 @@ def test_the_page_shows_every_section_and_needs_nothing_else(kept: Path) -> None
     assert sorted(one.name for one in kept.iterdir()) == ["growth.html", "growth.json"], "no data is left"
 
 
-def test_kept_figures_are_shown_again(
-    kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_kept_figures_are_shown_again(kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     again = tmp_path / "again.html"
     assert growth_main(["--read", str(kept / "growth.json"), "--report", str(again)]) == 0
     assert again.read_text() == (kept / "growth.html").read_text()

@@ -34,13 +34,22 @@ class Job:
     """A running ``lock run``."""
 
     def __init__(
-        self, node: Node, name: str, script: str, *options: str, before: tuple[str, ...] = (),
+        self,
+        node: Node,
+        name: str,
+        script: str,
+        *options: str,
+        before: tuple[str, ...] = (),
         kind: str = "lock",
     ) -> None:
         self.process = subprocess.Popen(
             [*before, *COMMAND, kind, "run", name, *options, "--", "sh", "-c", script],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-            env=environment(QUORATE_URL=node.url), start_new_session=True,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(QUORATE_URL=node.url),
+            start_new_session=True,
         )
 
     def line(self) -> str:
@@ -161,8 +170,12 @@ def test_what_was_taken_but_cannot_be_printed_is_in_the_error(node: Node, run: R
     assert run("queue", "offer", "unprinted", "an element")[0] == 0
     with open("/dev/full", "w") as full:
         done = subprocess.run(
-            [*COMMAND, "queue", "poll", "unprinted"], env=environment(QUORATE_URL=node.url), stdout=full,
-            stderr=subprocess.PIPE, text=True, check=False,
+            [*COMMAND, "queue", "poll", "unprinted"],
+            env=environment(QUORATE_URL=node.url),
+            stdout=full,
+            stderr=subprocess.PIPE,
+            text=True,
+            check=False,
         )
     assert done.returncode == 1 and '"value": "an element"' in done.stderr
 
@@ -250,7 +263,9 @@ class Terminal:
         self._keys, screen = pty.openpty()
         self.process = subprocess.Popen(
             ["setsid", "--ctty", "bash", "--norc", "--noediting", "-i"],
-            stdin=screen, stdout=screen, stderr=screen,
+            stdin=screen,
+            stdout=screen,
+            stderr=screen,
             env=environment(QUORATE_URL=node.url, PS1="$ ", Q=" ".join(COMMAND), UP=UP_ALONE),
         )
         os.close(screen)

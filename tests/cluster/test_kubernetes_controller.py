@@ -65,7 +65,10 @@ async def until(holds: Callable[[], bool], what: Callable[[], object] = lambda: 
 
 @asynccontextmanager
 async def controlled(
-    api: FakeKubernetes, addresses: Callable[[Any], list[str]], *, everywhere: bool = False,
+    api: FakeKubernetes,
+    addresses: Callable[[Any], list[str]],
+    *,
+    everywhere: bool = False,
     tls: Tls = _NO_TLS,
 ) -> AsyncIterator[Controller]:
     controller = Controller(
@@ -183,9 +186,16 @@ async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
         create(api, "Cluster", "odd", allowPlaintext=True)
         create(api, "Cluster", "shop", allowPlaintext=True)
         create(api, "Backup", "now", cluster="shop")
-        api.put(path("statefulsets", "odd"), {"metadata": {"ownerReferences": [{
-            "apiVersion": VERSION, "kind": "Cluster", "name": "odd", "uid": "former",
-        }]}})
+        api.put(
+            path("statefulsets", "odd"),
+            {
+                "metadata": {
+                    "ownerReferences": [
+                        {"apiVersion": VERSION, "kind": "Cluster", "name": "odd", "uid": "former"}
+                    ]
+                }
+            },
+        )
         job = path("jobs", "now-backup", "apis/batch/v1")
         missing = Tls(tmp_path / "ca.crt", tmp_path / "tls.crt", tmp_path / "tls.key")
         async with controlled(api, lambda cluster: [address], tls=missing):
@@ -194,8 +204,9 @@ async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
             await until(lambda: holds(api, "backups", "now", "Saved"))
             for kind, name in (("clusters", "secured"), ("primitives", "users")):
                 await until(
-                    lambda kind=kind, name=name:
-                    "ca.crt" in condition(api, kind, name, "Ready").get("message", "")
+                    lambda kind=kind, name=name: (
+                        "ca.crt" in condition(api, kind, name, "Ready").get("message", "")
+                    )
                 )
             assert api.has(path("statefulsets", "secured"))
             await until(lambda: "KeyError" in condition(api, "clusters", "odd", "Ready").get("message", ""))
@@ -224,7 +235,9 @@ async def test_the_controller_leaves_alone_what_helm_manages(monkeypatch: pytest
     monkeypatch.setattr("quorate.ops.kubernetes.controller.LASTING_S", 1.0)
     with fake().serving() as api, refusing() as address:
         body = {
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"replicas": 5},
+            "apiVersion": "apps/v1",
+            "kind": "StatefulSet",
+            "spec": {"replicas": 5},
             "metadata": {"name": "shop", "labels": {"app.kubernetes.io/managed-by": "Helm"}},
         }
         before = api.put(path("statefulsets", "shop"), body)

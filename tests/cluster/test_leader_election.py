@@ -32,8 +32,10 @@ class Contender:
     def __init__(self, name: str, arguments: list[str], said: queue.Queue[tuple[str, str]]) -> None:
         self.name = name
         self.process = subprocess.Popen(
-            [sys.executable, str(ROOT / "examples/leader_election.py"), *arguments], stdout=subprocess.PIPE,
-            text=True, env=environment(),
+            [sys.executable, str(ROOT / "examples/leader_election.py"), *arguments],
+            stdout=subprocess.PIPE,
+            text=True,
+            env=environment(),
         )
         self._said = said
         self._reader = threading.Thread(target=self._read)
@@ -98,9 +100,7 @@ def contest(arguments: dict[str, list[str]]) -> Iterator[Contest]:
 def members(directory: Path) -> dict[str, list[str]]:
     port = free_port(3)
     addresses = [f"127.0.0.1:{port + at}" for at in range(3)]
-    return {
-        own: [str(directory), own, *(other for other in addresses if other != own)] for own in addresses
-    }
+    return {own: [str(directory), own, *(other for other in addresses if other != own)] for own in addresses}
 
 
 def killed_time_and_again(running: Contest, kills: int) -> list[float]:

@@ -27,8 +27,12 @@ def word_list(path: Path) -> None:
     forms of a letter count as different lines."""
     dice = random.Random(7)
     alphabets = [
-        "abcdefghijklmnopqrstuvwxyz'", "àéîõüçñåøß ",
-        "абвгдежзиклмн", "αβγδεζηθ-", "日月火水木金土", "🦀🐍é\t",
+        "abcdefghijklmnopqrstuvwxyz'",
+        "àéîõüçñåøß ",
+        "абвгдежзиклмн",
+        "αβγδεζηθ-",
+        "日月火水木金土",
+        "🦀🐍é\t",
     ]
     lines = {"naïve", unicodedata.normalize("NFD", "naïve"), " ", "'", "a" * 1024}
     while len(lines) < LINES:
@@ -52,7 +56,9 @@ def test_no_line_is_lost_when_a_node_is_killed_during_the_load(tmp_path: Path) -
         node = running.nodes[1]
         with subprocess.Popen(
             [sys.executable, str(ROOT / "examples" / "load_words.py"), str(tmp_path / "words"), "--verify"],
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
             env=environment(QUORATE_URL=running.url),
         ) as example:
             try:

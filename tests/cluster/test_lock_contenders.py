@@ -48,7 +48,12 @@ class Contenders:
         self._journal = directory / "journal"
         self._journal.touch()
         self._command = [
-            sys.executable, "-m", "tests.cluster.contender", url, str(TASKS), str(self._journal),
+            sys.executable,
+            "-m",
+            "tests.cluster.contender",
+            url,
+            str(TASKS),
+            str(self._journal),
             str(directory / "store"),
         ]
         self._tail = self._journal.open("rb")

@@ -114,7 +114,8 @@ def test_a_recovery_that_is_interrupted_at_any_step_can_be_repeated(data, monkey
 
     for step in [
         (Path, "rename", lambda old, new: interrupted() if old.name == "rocks" else rename(old, new)),
-        (recovering, "recover_record", interrupted), (StoreDirectory, "record_admission", interrupted),
+        (recovering, "recover_record", interrupted),
+        (StoreDirectory, "record_admission", interrupted),
         (StoreDirectory, "mark_finished", interrupted),
     ]:
         with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):

@@ -49,11 +49,14 @@ async def task_of(client):
 
 
 BLOCKS = {
-    "lock": lambda client: client.lock("lock"), "locks": lambda client: client.locks("a", "b"),
-    "permit": lambda client: client.semaphore("one"), "key": lambda client: client.map("keys").lock("key"),
+    "lock": lambda client: client.lock("lock"),
+    "locks": lambda client: client.locks("a", "b"),
+    "permit": lambda client: client.semaphore("one"),
+    "key": lambda client: client.map("keys").lock("key"),
     "writer": lambda client: client.read_write_lock("w").write(),
     "leader": lambda client: client.election("leader").campaign(),
-    "member": lambda client: client.group("group").join("member"), "task": task_of,
+    "member": lambda client: client.group("group").join("member"),
+    "task": task_of,
 }
 
 
@@ -236,7 +239,8 @@ async def in_group(*calls):
 
 @pytest.mark.parametrize("passes", range(4))
 @pytest.mark.parametrize(
-    "run", [lambda call: call, asyncio.gather, in_group, lambda call: asyncio.wait_for(call, GUARD_S)],
+    "run",
+    [lambda call: call, asyncio.gather, in_group, lambda call: asyncio.wait_for(call, GUARD_S)],
     ids=["itself", "gather", "group", "wait_for"],
 )
 def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):  # noqa: F811

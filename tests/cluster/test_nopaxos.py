@@ -113,7 +113,10 @@ def test_a_raft_node_loads_nothing_of_nopaxos(tmp_path):
         "    print(client.counter('c').add(1), [name for name in sys.modules if 'nopaxos' in name])"
     )
     done = subprocess.run(
-        [sys.executable, "-P", "-c", program, str(tmp_path / "data")], capture_output=True, text=True,
-        check=True, timeout=GUARD_S,
+        [sys.executable, "-P", "-c", program, str(tmp_path / "data")],
+        capture_output=True,
+        text=True,
+        check=True,
+        timeout=GUARD_S,
     )
     assert done.stdout == "1 []\n"

@@ -56,8 +56,11 @@ def former(tmp_path_factory):
 
 def operate(words, folder, code=CODE):
     return subprocess.run(
-        [sys.executable, "-P", "-c", RUN, *words], capture_output=True, text=True,
-        env={**environment(code), "TMPDIR": str(folder)}, check=False,
+        [sys.executable, "-P", "-c", RUN, *words],
+        capture_output=True,
+        text=True,
+        env={**environment(code), "TMPDIR": str(folder)},
+        check=False,
     )
 
 

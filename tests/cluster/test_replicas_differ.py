@@ -42,10 +42,18 @@ class Nodes:
         cluster = {name: ("127.0.0.1", self.port + 100 + at) for at, name in enumerate(NAMES)}
         self.configs = {
             name: NodeConfig(
-                name=name, data=data / name, listen=("127.0.0.1", self.port + at), peer=cluster[name],
-                advertise=("127.0.0.1", self.port + at), cluster=cluster, groups=1, engine=OFTEN,
-                admin=("127.0.0.1", self.port + 50 + at), owns_process=False,
-            ) for at, name in enumerate(NAMES)
+                name=name,
+                data=data / name,
+                listen=("127.0.0.1", self.port + at),
+                peer=cluster[name],
+                advertise=("127.0.0.1", self.port + at),
+                cluster=cluster,
+                groups=1,
+                engine=OFTEN,
+                admin=("127.0.0.1", self.port + 50 + at),
+                owns_process=False,
+            )
+            for at, name in enumerate(NAMES)
         }
 
     async def start(self, name: str) -> None:
@@ -78,7 +86,9 @@ class Nodes:
             await trio.sleep(0.05)
             pages = [await ask(self.port + 50 + at, "/metrics") for at in range(len(NAMES))]
             found = tuple(
-                line for _, page in pages for line in page.splitlines()
+                line
+                for _, page in pages
+                for line in page.splitlines()
                 if line.startswith("quorate_replicas_differ")
             )
 

@@ -92,6 +92,7 @@ def test_a_surplus_directory_is_deleted_only_if_it_has_no_data(tmp_path):
 @slow
 def test_rebalance_returns_when_the_leaderships_have_moved(tmp_path):
     with computers_of(tmp_path, 3, 1) as computers, quorate.blocking.connect(computers.url) as client:
+
         def leaders():
             return sorted(one["leader"] for one in client.admin("groups")[1:])
 
@@ -138,10 +139,22 @@ def test_a_new_computer_takes_a_name_only_once_no_group_needs_the_old_one(tmp_pa
         old.wait_until_ready()
         assert computers.running[2].end() == 0
         wait_until(lambda: "n2 is not responding" in computers.run("status").stdout)
-        new = computers.running[5] = NodeProcess([
-            "--name", "n3", "--data", str(tmp_path / "new"), "--listen", computers.address(3, 1),
-            "--peer", computers.address(3, 101), "--join", computers.address(1, 100),
-        ], tmp_path / "new.log", log_level="info")
+        new = computers.running[5] = NodeProcess(
+            [
+                "--name",
+                "n3",
+                "--data",
+                str(tmp_path / "new"),
+                "--listen",
+                computers.address(3, 1),
+                "--peer",
+                computers.address(3, 101),
+                "--join",
+                computers.address(1, 100),
+            ],
+            tmp_path / "new.log",
+            log_level="info",
+        )
         wait_until(lambda: "no majority without the previous n3" in new.said(), state=new.said)
         assert computers.add_to_all() == 2
         computers.start(2, 1)
@@ -285,14 +298,17 @@ def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_p
         assert (tmp_path / "disk" / "admission").exists()
 
 
-@pytest.mark.parametrize(("flags", "reason"), [
-    (["--processes", "0"], "expected a number from 1 to 32, or auto"),
-    (["--processes", "many"], "--processes many"),
-    (["--processes", "2"], "--peer is missing"),
-    (["--processes", "4", "--peer", "127.0.0.1:3"], "ports 1 to 4 for --listen, but --peer has 3"),
-    (["--processes", "4", "--peer", "127.0.0.1:65534"], "choose a lower port"),
-    (["--processes", "2", "--database", "postgresql://127.0.0.1:1/app"], "is for Raft nodes"),
-])
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        (["--processes", "0"], "expected a number from 1 to 32, or auto"),
+        (["--processes", "many"], "--processes many"),
+        (["--processes", "2"], "--peer is missing"),
+        (["--processes", "4", "--peer", "127.0.0.1:3"], "ports 1 to 4 for --listen, but --peer has 3"),
+        (["--processes", "4", "--peer", "127.0.0.1:65534"], "choose a lower port"),
+        (["--processes", "2", "--database", "postgresql://127.0.0.1:1/app"], "is for Raft nodes"),
+    ],
+)
 def test_settings_from_which_no_further_nodes_follow_are_refused(flags, reason, tmp_path, capsys):
     assert app.run(["serve", "--name", "n1", "--data", str(tmp_path), "--listen", "127.0.0.1:1", *flags]) == 2
     assert reason in capsys.readouterr().err

@@ -57,14 +57,22 @@ class Shell:
         )
         program.chmod(0o755)
         more = {
-            "PATH": f"{folder}:{os.environ['PATH']}", "QUORATE_URL": node.url, "HOME": str(folder),
-            "QUORATE_COMPLETION_TIMEOUT": f"{GUARD_S}s", "TERM": "xterm", "LC_ALL": "C.UTF-8",
+            "PATH": f"{folder}:{os.environ['PATH']}",
+            "QUORATE_URL": node.url,
+            "HOME": str(folder),
+            "QUORATE_COMPLETION_TIMEOUT": f"{GUARD_S}s",
+            "TERM": "xterm",
+            "LC_ALL": "C.UTF-8",
             "XDG_CONFIG_HOME": str(folder),
         }
         self._terminal, inner = pty.openpty()
         self._process = subprocess.Popen(
             [sys.executable, "-c", _TAKE_TERMINAL, *_START[name]],
-            stdin=inner, stdout=inner, stderr=inner, cwd=folder, env=environment(**more),
+            stdin=inner,
+            stdout=inner,
+            stderr=inner,
+            cwd=folder,
+            env=environment(**more),
             start_new_session=True,
         )
         os.close(inner)
@@ -115,7 +123,11 @@ def test_a_shell_completes_and_quotes_every_name(shell: Callable[[str], Shell], 
     assert run("counter", "add", "app:visits")[0] == 0
     opened = shell(name)
     assert opened.type("quorate map ge\tap\tkey --write=jsonl\r") == [
-        "map", "get", "app:users", "key", "--write=jsonl",
+        "map",
+        "get",
+        "app:users",
+        "key",
+        "--write=jsonl",
     ]
     assert opened.type("quorate map get zo\tkey\r") == ["map", "get", HOSTILE, "key"]
     assert opened.type("quorate member remove n\t--canc\t\r") == ["member", "remove", "n1", "--cancel"]

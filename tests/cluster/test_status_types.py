@@ -45,11 +45,18 @@ async def test_answers_have_the_declared_keys_and_no_others(tmp_path: Path) -> N
             check(await client.admin("observe", 1, "", 0), answers.NodeObservation)
 
 
-@pytest.mark.parametrize(("columns", "kind"), [
-    (status._CLUSTER, declared.NodeStatus), (status._CLUSTER_ON_DATABASE, declared.NodeStatus),
-    (status._NODES, declared.Node), (status._GROUPS, declared.Replica), (status._BACKUP, declared.Backup),
-    (status._USAGE, declared.ResourceUse), (status._COUNTS, declared.CallTotals),
-    (status._ALARMS, declared.Alarm),
-])
+@pytest.mark.parametrize(
+    ("columns", "kind"),
+    [
+        (status._CLUSTER, declared.NodeStatus),
+        (status._CLUSTER_ON_DATABASE, declared.NodeStatus),
+        (status._NODES, declared.Node),
+        (status._GROUPS, declared.Replica),
+        (status._BACKUP, declared.Backup),
+        (status._USAGE, declared.ResourceUse),
+        (status._COUNTS, declared.CallTotals),
+        (status._ALARMS, declared.Alarm),
+    ],
+)
 def test_the_columns_of_status_name_declared_keys(columns: Any, kind: Any) -> None:
     assert {getattr(column, "name", column) for column in columns} <= get_type_hints(kind).keys()

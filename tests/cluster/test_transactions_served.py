@@ -142,8 +142,10 @@ def test_steps_come_from_files_and_standard_input_and_errors_name_the_line(
     assert code == 4 and f"({file}, line 4), did not meet its condition" in errors
     for content, text in [
         (b"counter add stock 1\n\ncounter add stock x\n", f"'counter add stock x' ({file}, line 3)"),
-        (b"'counter add stock 1'", "without quotes around it"), (b"# nothing\n", "has no steps"),
-        (b"", "has no steps"), (b"map put users zo\xeb 1", "byte 16 is not UTF-8"),
+        (b"'counter add stock 1'", "without quotes around it"),
+        (b"# nothing\n", "has no steps"),
+        (b"", "has no steps"),
+        (b"map put users zo\xeb 1", "byte 16 is not UTF-8"),
         (b"counter add stock 1\nmap items users", "line 2) cannot be a step"),
         (b"map put users bob " + b"x" * (2 << 20), "line 1)"),
     ]:
@@ -164,9 +166,14 @@ def test_the_command_line_changes_all_or_nothing(run) -> None:
     code, _, errors = run("transact", *shop, *sell, "map put sold 7 again --if-absent")
     assert code == 4 and "step 3, `map put sold 7 again --if-absent`, did not meet its condition" in errors
     for wrong, text in [
-        ("queue take orders", "it waits"), ("lock run till", "runs a program"), ("status now", "with a type"),
-        ("map items sold", "page by page"), ("counter add stock x", "'counter add stock x'"),
-        ("counter", "as one argument"), ("map put sold 'open", "closing quotation"), ("map sell", "put, get"),
+        ("queue take orders", "it waits"),
+        ("lock run till", "runs a program"),
+        ("status now", "with a type"),
+        ("map items sold", "page by page"),
+        ("counter add stock x", "'counter add stock x'"),
+        ("counter", "as one argument"),
+        ("map put sold 'open", "closing quotation"),
+        ("map sell", "put, get"),
         ("counter get stock --url quorate://127.0.0.1:1", "global options"),
     ]:
         code, _, errors = run("transact", *shop, *sell, wrong)

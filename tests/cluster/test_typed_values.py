@@ -1,5 +1,5 @@
-"""Every type that holds values takes ``type=``, in each style. Each scenario is written once, with ``await``.
-"""
+"""Every type that holds values takes ``type=``, in each style. Each scenario is written once, with
+``await``."""
 
 from __future__ import annotations
 
@@ -38,8 +38,18 @@ FOREIGN = {"tags": ["b", "a", "a"], "price": 1.5}
 OTHER = Item(Decimal(2))
 UNFIT = {"price": []}
 WITHOUT_VALUES = {
-    "barrier", "counter", "counter_map", "etcd", "id_generator", "latch", "lock", "machine",
-    "read_write_lock", "semaphore", "set", "sorted_set",
+    "barrier",
+    "counter",
+    "counter_map",
+    "etcd",
+    "id_generator",
+    "latch",
+    "lock",
+    "machine",
+    "read_write_lock",
+    "semaphore",
+    "set",
+    "sorted_set",
 }
 
 
@@ -108,55 +118,111 @@ def second(found: Any) -> Any:
 
 
 MAP_READS: list[tuple[Call, Part]] = [
-    (lambda h: h.get("k"), itself), (lambda h: h.entry("k"), value), (lambda h: first(h.items()), second),
-    (lambda h: first(h.values()), itself), (lambda h: h.get_many(["k"]), lambda found: found["k"]),
-    (lambda h: h.wait_for(["k"]), lambda found: found["k"]), (listed_value, itself),
+    (lambda h: h.get("k"), itself),
+    (lambda h: h.entry("k"), value),
+    (lambda h: first(h.items()), second),
+    (lambda h: first(h.values()), itself),
+    (lambda h: h.get_many(["k"]), lambda found: found["k"]),
+    (lambda h: h.wait_for(["k"]), lambda found: found["k"]),
+    (listed_value, itself),
     (lambda h: h.wait_for_change({"k": 0}), lambda found: found["k"].value),
 ]
 TABLE: dict[str, tuple[Callable[[Any, Any], Any], Part, list[tuple[Call, Part]]]] = {
     "map": (lambda h, v: h.put("k", v), itself, [*MAP_READS, (lambda h: h.pop("k"), itself)]),
-    "sorted_map": (lambda h, v: h.put_many({"k": v}), itself, [
-        *MAP_READS, (lambda h: h.first(), second), (lambda h: first(h.prefix("k")), second),
-        (lambda h: first(h.pages()), lambda page: page.items[0][1]), (lambda h: h.pop_last(), second),
-    ]),
-    "value": (lambda h, v: h.set(v), itself, [
-        (lambda h: h.get(), itself), (lambda h: h.entry(), value), (listed_value, itself),
-        (lambda h: h.get_and_set(OTHER), itself),
-    ]),
-    "queue": (lambda h, v: h.offer(v), itself, [
-        (lambda h: h.peek(), itself), (first, itself), (listed_value, itself), (lambda h: h.take(), itself),
-    ]),
-    "list": (lambda h, v: h.extend([v]), itself, [
-        (lambda h: h.get(0), itself), (first, itself), (listed_value, itself), (lambda h: h.pop(), itself),
-    ]),
-    "log": (lambda h, v: h.append(v), itself, [
-        (lambda h: h.get(0), value), (lambda h: first(h.read()), value), (listed_value, itself),
-        (lambda h: first(h.tail(0)), value), (lambda h: first(h.consume("reader")), value),
-    ]),
-    "work_queue": (lambda h, v: h.submit(v), itself, [
-        (lambda h: first(h.tasks()), value), (listed_value, itself), (lambda h: first(h.work()), value),
-    ]),
-    "multimap": (lambda h, v: h.put("k", v), itself, [
-        (lambda h: h.get("k"), lambda found: found[0]), (lambda h: first(h.items()), second),
-        (listed_value, itself),
-    ]),
-    "tree": (lambda h, v: h.create("/k", v), itself, [
-        (lambda h: h.get("/k"), itself), (lambda h: h.entry("/k"), value), (listed_value, itself),
-        (lambda h: first(h.nodes()), second),
-    ]),
-    "kv": (lambda h, v: h.put("k", v), itself, [
-        (lambda h: h.get("k"), itself), (lambda h: first(h.items()), second), (listed_value, itself),
-        (lambda h: first(h.pages()), lambda page: page.items[0][1].value),
-        (lambda h: h.transact([], [Get("k")]), lambda result: result.results[0].value),
-    ]),
-    "election": (lambda h, v: h.stand(v), lambda found: found.leader.data, [
-        (lambda h: h.leader(), lambda found: found.leader.data),
-        (lambda h: h.leadership(), lambda found: found.leader.data),
-    ]),
-    "group": (lambda h, v: h.join("k", v), lambda found: found.metadata, [
-        (lambda h: h.member("k"), lambda found: found.metadata), (first, lambda found: found.metadata),
-        (listed_value, lambda found: found.metadata),
-    ]),
+    "sorted_map": (
+        lambda h, v: h.put_many({"k": v}),
+        itself,
+        [
+            *MAP_READS,
+            (lambda h: h.first(), second),
+            (lambda h: first(h.prefix("k")), second),
+            (lambda h: first(h.pages()), lambda page: page.items[0][1]),
+            (lambda h: h.pop_last(), second),
+        ],
+    ),
+    "value": (
+        lambda h, v: h.set(v),
+        itself,
+        [
+            (lambda h: h.get(), itself),
+            (lambda h: h.entry(), value),
+            (listed_value, itself),
+            (lambda h: h.get_and_set(OTHER), itself),
+        ],
+    ),
+    "queue": (
+        lambda h, v: h.offer(v),
+        itself,
+        [(lambda h: h.peek(), itself), (first, itself), (listed_value, itself), (lambda h: h.take(), itself)],
+    ),
+    "list": (
+        lambda h, v: h.extend([v]),
+        itself,
+        [(lambda h: h.get(0), itself), (first, itself), (listed_value, itself), (lambda h: h.pop(), itself)],
+    ),
+    "log": (
+        lambda h, v: h.append(v),
+        itself,
+        [
+            (lambda h: h.get(0), value),
+            (lambda h: first(h.read()), value),
+            (listed_value, itself),
+            (lambda h: first(h.tail(0)), value),
+            (lambda h: first(h.consume("reader")), value),
+        ],
+    ),
+    "work_queue": (
+        lambda h, v: h.submit(v),
+        itself,
+        [(lambda h: first(h.tasks()), value), (listed_value, itself), (lambda h: first(h.work()), value)],
+    ),
+    "multimap": (
+        lambda h, v: h.put("k", v),
+        itself,
+        [
+            (lambda h: h.get("k"), lambda found: found[0]),
+            (lambda h: first(h.items()), second),
+            (listed_value, itself),
+        ],
+    ),
+    "tree": (
+        lambda h, v: h.create("/k", v),
+        itself,
+        [
+            (lambda h: h.get("/k"), itself),
+            (lambda h: h.entry("/k"), value),
+            (listed_value, itself),
+            (lambda h: first(h.nodes()), second),
+        ],
+    ),
+    "kv": (
+        lambda h, v: h.put("k", v),
+        itself,
+        [
+            (lambda h: h.get("k"), itself),
+            (lambda h: first(h.items()), second),
+            (listed_value, itself),
+            (lambda h: first(h.pages()), lambda page: page.items[0][1].value),
+            (lambda h: h.transact([], [Get("k")]), lambda result: result.results[0].value),
+        ],
+    ),
+    "election": (
+        lambda h, v: h.stand(v),
+        lambda found: found.leader.data,
+        [
+            (lambda h: h.leader(), lambda found: found.leader.data),
+            (lambda h: h.leadership(), lambda found: found.leader.data),
+        ],
+    ),
+    "group": (
+        lambda h, v: h.join("k", v),
+        lambda found: found.metadata,
+        [
+            (lambda h: h.member("k"), lambda found: found.metadata),
+            (first, lambda found: found.metadata),
+            (listed_value, lambda found: found.metadata),
+        ],
+    ),
 }
 """By type: how to write a value, where an event's value has it, and the calls that read it."""
 
@@ -212,8 +278,10 @@ def test_every_read_gives_the_type_or_an_unreadable_with_the_stored_bytes(run: R
 
 
 COMPARISONS: list[tuple[str, Callable[[Any, Any], Any]]] = [
-    ("map", lambda h, v: h.compare_and_set("k", v, OTHER)), ("map", lambda h, v: h.remove("k", value=v)),
-    ("value", lambda h, v: h.compare_and_set(v, OTHER)), ("list", lambda h, v: h.remove(v)),
+    ("map", lambda h, v: h.compare_and_set("k", v, OTHER)),
+    ("map", lambda h, v: h.remove("k", value=v)),
+    ("value", lambda h, v: h.compare_and_set(v, OTHER)),
+    ("list", lambda h, v: h.remove(v)),
     ("multimap", lambda h, v: h.remove("k", v)),
     ("kv", lambda h, v: h.transact([Check("k", value=v)], [Put("k", OTHER)])),
 ]

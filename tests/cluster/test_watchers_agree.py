@@ -79,8 +79,7 @@ def by_partition(received: Iterable[Change]) -> dict[int, list[Change]]:
 @contextmanager
 def a_watcher(url: str, journal: Path) -> Iterator[subprocess.Popen[str]]:
     """The hundredth, in a process of its own."""
-    command = [sys.executable, "-m", "tests.cluster.watcher", url, MAP,
-               str(WRITERS * KEYS), str(journal)]
+    command = [sys.executable, "-m", "tests.cluster.watcher", url, MAP, str(WRITERS * KEYS), str(journal)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment()) as process:
         try:
             yield process

@@ -34,7 +34,9 @@ def reach_middle(client: quorate.blocking.Client) -> None:
 
 def count(client: quorate.blocking.Client) -> None:
     guards: tuple[remote.Acquirer[Any], ...] = (
-        client.lock("turn"), client.locks("right", "left"), client.semaphore("seat"),
+        client.lock("turn"),
+        client.locks("right", "left"),
+        client.semaphore("seat"),
         client.read_write_lock("page").write(),
     )
     for at in range(ROUNDS):

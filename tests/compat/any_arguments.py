@@ -30,7 +30,12 @@ from quorate.primitives.wire.operations import (
 
 KEYS: Final = [encode_key(key) for key in ("a", "b", "c", 1, b"d")]
 STEPS: Final = [
-    Step.EQUAL, Step.UNEQUAL, *range(Step.REVISION, Step.LEASE + 4), Step.PUT, Step.DELETE, Step.GET,
+    Step.EQUAL,
+    Step.UNEQUAL,
+    *range(Step.REVISION, Step.LEASE + 4),
+    Step.PUT,
+    Step.DELETE,
+    Step.GET,
 ]
 """Of transactions."""
 PATHS: Final = [b"\3a\0", b"\3a\0b\0", b"\3c\0"]
@@ -95,8 +100,10 @@ class Arguments:
             if isinstance(argument, Flags):
                 args[at] = flags = args[at] if flags is None else flags
         for at, argument in enumerate(operation.arguments[:count]):
-            if isinstance(argument, Number) and flags is not None and (
-                (argument.only_with and not flags & argument.only_with) or argument.not_with & flags
+            if (
+                isinstance(argument, Number)
+                and flags is not None
+                and ((argument.only_with and not flags & argument.only_with) or argument.not_with & flags)
             ):
                 args[at] = 0
         if operation.each:

@@ -85,10 +85,25 @@ class Entries:
         slot = SLOTS[0]
         sequence = session.sequences[slot] = session.sequences.get(slot, 0) + 1
         keep = self.random.randrange(1, 8)
-        code, revision, result = self._apply(encode_command(Command(
-            session.id, session.number, SlotId(slot), 1, sequence, max(0, sequence - keep), primitive, 0,
-            type_, op, (), args, body,
-        )))
+        code, revision, result = self._apply(
+            encode_command(
+                Command(
+                    session.id,
+                    session.number,
+                    SlotId(slot),
+                    1,
+                    sequence,
+                    max(0, sequence - keep),
+                    primitive,
+                    0,
+                    type_,
+                    op,
+                    (),
+                    args,
+                    body,
+                )
+            )
+        )
         if code == Code.SESSION_LOST:
             self.sessions.remove(session)
         return code, revision, result
@@ -206,13 +221,32 @@ class Entries:
             self.command(session, primitive, type_, op, args, body)
 
     def _batch(
-        self, session: Session, primitive: PrimitiveId, type_: int, op: int,
+        self,
+        session: Session,
+        primitive: PrimitiveId,
+        type_: int,
+        op: int,
         calls: list[tuple[list[Any], bytes]],
     ) -> None:
         slot = SLOTS[0]
         first = session.sequences.get(slot, 0) + 1
         session.sequences[slot] = first + len(calls) - 1
-        self._apply(encode_batch(CommandBatch(
-            session.id, session.number, SlotId(slot), 1, first, 0, primitive, 0, type_, op, (),
-            [args for args, _ in calls], [body for _, body in calls],
-        )))
+        self._apply(
+            encode_batch(
+                CommandBatch(
+                    session.id,
+                    session.number,
+                    SlotId(slot),
+                    1,
+                    first,
+                    0,
+                    primitive,
+                    0,
+                    type_,
+                    op,
+                    (),
+                    [args for args, _ in calls],
+                    [body for _, body in calls],
+                )
+            )
+        )

@@ -74,7 +74,12 @@ class EveryOperation:
         await self._client.delete(ref)
 
     async def _call(
-        self, ref: Reference, op: int, operation: Operation, args: list[object], body: bytes,
+        self,
+        ref: Reference,
+        op: int,
+        operation: Operation,
+        args: list[object],
+        body: bytes,
         arguments: Arguments,
     ) -> bool:
         """Returns False if the cluster's level is too low."""

@@ -26,13 +26,32 @@ import quorate
 FILE: Final = Path(__file__).with_suffix(".txt")
 COMMAND: Final = ".venv/bin/python -m tests.compat.public_api"
 MODULES: Final = (
-    "quorate", "quorate.blocking", "quorate.testing", "quorate.celery", "quorate.django",
+    "quorate",
+    "quorate.blocking",
+    "quorate.testing",
+    "quorate.celery",
+    "quorate.django",
     "quorate.apscheduler",
 )
 PROTOCOLS: Final = frozenset(
-    f"__{name}__" for name in (
-        "aenter", "aexit", "aiter", "anext", "await", "bytes", "call", "contains", "delitem", "enter", "exit",
-        "getitem", "iter", "len", "next", "setitem",
+    f"__{name}__"
+    for name in (
+        "aenter",
+        "aexit",
+        "aiter",
+        "anext",
+        "await",
+        "bytes",
+        "call",
+        "contains",
+        "delitem",
+        "enter",
+        "exit",
+        "getitem",
+        "iter",
+        "len",
+        "next",
+        "setitem",
     )
 )
 """Special methods that programs use through syntax, so that only their presence matters."""
@@ -60,7 +79,8 @@ def describe(module_name: str) -> Api:
         path = f"{module_name}.{name}"
         if inspect.isclass(thing):
             bases = (
-                base.__name__ for base in thing.__mro__[1:-1]
+                base.__name__
+                for base in thing.__mro__[1:-1]
                 if base.__module__ == "builtins" or exported.get(base.__name__) is base
             )
             found[path] = f"class({', '.join(bases)})"

@@ -1,6 +1,6 @@
 """Fills the directory of an embedded node with what level 4 added to group 0, and dies:
 
-    python -P tests/compat/rights_of_level_4.py DIRECTORY
+python -P tests/compat/rights_of_level_4.py DIRECTORY
 """
 
 from __future__ import annotations

@@ -154,7 +154,13 @@ class SmallClient:
             return code, revision, payload[21:]
 
     def command(
-        self, slot: int, primitive: tuple[int, int], partition: int, type: int, op: int, args: list[Any],
+        self,
+        slot: int,
+        primitive: tuple[int, int],
+        partition: int,
+        type: int,
+        op: int,
+        args: list[Any],
         body: bytes = b"",
     ) -> tuple[int, bytes]:
         """Executes a command exactly once, and returns its code and result."""
@@ -169,8 +175,20 @@ class SmallClient:
         def record(type: int, op: int, args: list[Any], body: bytes) -> bytes:
             arguments = cbor2.dumps(args, canonical=True)
             head = struct.pack(
-                ">B16sQHIQQHQHBBHH", 1, self.session_id, self.sessions[group], slot, self.epochs[slot],
-                sequence, sequence - 1, *primitive, partition, type, op, 0, len(arguments),
+                ">B16sQHIQQHQHBBHH",
+                1,
+                self.session_id,
+                self.sessions[group],
+                slot,
+                self.epochs[slot],
+                sequence,
+                sequence - 1,
+                *primitive,
+                partition,
+                type,
+                op,
+                0,
+                len(arguments),
             )
             return head + arguments + body
 

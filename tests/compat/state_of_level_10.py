@@ -1,6 +1,6 @@
 """Fills the directory of a computer with two processes, and dies:
 
-    python -P tests/compat/state_of_level_10.py DIRECTORY
+python -P tests/compat/state_of_level_10.py DIRECTORY
 """
 
 import os

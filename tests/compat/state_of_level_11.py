@@ -1,6 +1,6 @@
 """Fills the directories of three nodes whose logs NOPaxos orders, while messages are lost, and dies:
 
-    python -P tests/compat/state_of_level_11.py DIRECTORY
+python -P tests/compat/state_of_level_11.py DIRECTORY
 """
 
 import os

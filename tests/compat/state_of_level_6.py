@@ -39,7 +39,8 @@ async def check(client: quorate.Client) -> None:
     etcd = client.etcd()
     assert await etcd.history() == (3, 8)
     assert [entry async for entry in etcd.range()] == [
-        (b"member", b"\xff", 4, 4, 1, LEASE), (b"mode", b"blue", 3, 2, 2, 0),
+        (b"member", b"\xff", 4, 4, 1, LEASE),
+        (b"mode", b"blue", 3, 2, 2, 0),
     ]
     assert [entry.key async for entry in etcd.range(prefix="many/", revision=7)] == MANY
     async with etcd.watch(revision=3) as events:

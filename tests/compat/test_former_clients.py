@@ -80,7 +80,7 @@ def test_values_of_the_older_client_read_and_compare_as_equal(failed_checks):
 def go_declarations(client):
     """Each exported declaration, and each field or constant with the first line of its block."""
     text = subprocess.check_output(["go", "doc", "-all", "."], cwd=client, text=True)
-    for line in text[text.index("\nCONSTANTS\n"):].splitlines():
+    for line in text[text.index("\nCONSTANTS\n") :].splitlines():
         code = " ".join(line.partition("//")[0].split())
         if re.match("(const|func|type|var) ", line):
             yield (block := code)

@@ -37,8 +37,13 @@ def former(tmp_path_factory):
 
 def run(folder, *arguments, given=b""):
     return subprocess.run(
-        [sys.executable, *arguments], cwd=folder, env={**os.environ, "PYTHONPATH": str(folder)}, input=given,
-        stdout=subprocess.PIPE, timeout=GUARD_S, check=True,
+        [sys.executable, *arguments],
+        cwd=folder,
+        env={**os.environ, "PYTHONPATH": str(folder)},
+        input=given,
+        stdout=subprocess.PIPE,
+        timeout=GUARD_S,
+        check=True,
     ).stdout
 
 

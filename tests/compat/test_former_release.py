@@ -32,8 +32,12 @@ PROGRAM = ROOT / "tests" / "compat" / "everything.py"
 def use_every_handle(what: str, url: str, code: Path) -> None:
     """Runs ``everything.py`` with the packages in ``code``."""
     done = subprocess.run(
-        [sys.executable, "-P", str(PROGRAM), what, url], env=environment(PYTHONPATH=str(code)),
-        capture_output=True, text=True, timeout=GUARD_S, check=False,
+        [sys.executable, "-P", str(PROGRAM), what, url],
+        env=environment(PYTHONPATH=str(code)),
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
+        check=False,
     )
     assert (done.returncode, done.stderr) == (0, "")
 
@@ -47,8 +51,20 @@ def use_the_command_line(url: str, code: Path) -> None:
 def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, former: Path) -> None:
     port = free_port(1)
     node = NodeProcess(
-        ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "2",
-         "--peer", f"127.0.0.1:{port + 100}"], tmp_path / "errors", code=former,
+        [
+            "--name",
+            "n1",
+            "--data",
+            str(tmp_path / "n1"),
+            "--listen",
+            f"127.0.0.1:{port}",
+            "--groups",
+            "2",
+            "--peer",
+            f"127.0.0.1:{port + 100}",
+        ],
+        tmp_path / "errors",
+        code=former,
     )
     try:
         node.wait_until_ready()
@@ -73,8 +89,16 @@ def puts(client: EtcdClient, key: bytes, value: bytes) -> bool:
 def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Path, former: Path) -> None:
     port = free_port(1)
     url, address = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 20}"
-    common = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}",
-              "--peer", f"127.0.0.1:{port + 100}"]
+    common = [
+        "--name",
+        "n1",
+        "--data",
+        str(tmp_path / "n1"),
+        "--listen",
+        f"127.0.0.1:{port}",
+        "--peer",
+        f"127.0.0.1:{port + 100}",
+    ]
     node = NodeProcess([*common, "--groups", "2"], tmp_path / "errors", code=former)
     try:
         node.wait_until_ready()
@@ -99,7 +123,8 @@ async def use_what_came_later(url: str) -> None:
     """Uses types, operations and arguments that the first release does not have. Each error says so."""
     async with connect(url) as client:
         for call in (
-            partial(client.work_queue("jobs").submit, "job"), client.semaphore("later", permits=1).acquire,
+            partial(client.work_queue("jobs").submit, "job"),
+            client.semaphore("later", permits=1).acquire,
             client.lock("delayed", delay=1.0).acquire,
         ):
             with pytest.raises(UpgradeNeeded, match=r"older release.*quorate cluster upgrade"):
@@ -107,9 +132,7 @@ async def use_what_came_later(url: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    tmp_path_factory: pytest.TempPathFactory, former: Path
-) -> Iterator[Cluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory, former: Path) -> Iterator[Cluster]:
     """Three nodes, the first of the former release."""
     with a_cluster(tmp_path_factory.mktemp("data"), groups=2) as running:
         running.start("n1", code=former)

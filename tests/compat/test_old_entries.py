@@ -34,7 +34,9 @@ def test_entries_of_an_earlier_release_do_what_they_did_there(releases: list[Pat
         made.run(600)
         done = subprocess.run(
             [sys.executable, "-P", str(ROOT / "tests" / "compat" / "apply_entries.py")],
-            input=pickle.dumps(made.entries), capture_output=True, check=True,
+            input=pickle.dumps(made.entries),
+            capture_output=True,
+            check=True,
             env=environment(PYTHONPATH=str(code)),
         )
         for entry, now, then in zip(made.entries, made.outcomes, pickle.loads(done.stdout), strict=True):

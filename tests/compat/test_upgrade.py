@@ -167,8 +167,18 @@ def test_a_cluster_is_upgraded_under_load_and_can_go_back_until_its_level_is_rai
             reason = refused(cluster.nodes.pop("n3"))
             assert "format" in reason or f"level {LEVEL}" in reason
         joiner = NodeProcess(
-            ["--name", "n4", "--data", str(tmp_path / "n4"), "--listen", f"127.0.0.1:{cluster.port + 3}",
-             "--peer", f"127.0.0.1:{cluster.port + 103}", "--join", f"127.0.0.1:{cluster.port + 100}"],
+            [
+                "--name",
+                "n4",
+                "--data",
+                str(tmp_path / "n4"),
+                "--listen",
+                f"127.0.0.1:{cluster.port + 3}",
+                "--peer",
+                f"127.0.0.1:{cluster.port + 103}",
+                "--join",
+                f"127.0.0.1:{cluster.port + 100}",
+            ],
             tmp_path / "n4.err",
         )
         try:

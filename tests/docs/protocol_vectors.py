@@ -1,6 +1,6 @@
 """The test vectors of the client protocol, as the code makes them.
 
-    .venv/bin/python -m tests.docs.protocol_vectors      # part of `make generated`
+.venv/bin/python -m tests.docs.protocol_vectors      # part of `make generated`
 """
 
 from __future__ import annotations
@@ -80,13 +80,42 @@ USERS: Final = PrimitiveId(SLOT, Revision(18))
 ALICE: Final = encode_key("alice")
 KEYS: Final = ("alice", "Zoë", "", b"", b"\x00\xff", 0, 1, -1, 2**63 - 1, -(2**63))
 VALUES: Final = (
-    None, False, True, 0, 23, 24, -1, -25, 65536, 2**63 - 1, -(2**63), 0.0, -0.0, 1.5, 100000.0, 0.1, 1e300,
-    float("inf"), float("nan"), "", "Zoë", b"", b"\x00\xff", [], [1, [2]], {}, {"b": 1, "a": {"c": None}},
-    datetime(2026, 2, 3, 4, 5, 6, tzinfo=UTC), datetime(2026, 2, 3, 4, 5, 6, 789000, tzinfo=UTC),
+    None,
+    False,
+    True,
+    0,
+    23,
+    24,
+    -1,
+    -25,
+    65536,
+    2**63 - 1,
+    -(2**63),
+    0.0,
+    -0.0,
+    1.5,
+    100000.0,
+    0.1,
+    1e300,
+    float("inf"),
+    float("nan"),
+    "",
+    "Zoë",
+    b"",
+    b"\x00\xff",
+    [],
+    [1, [2]],
+    {},
+    {"b": 1, "a": {"c": None}},
+    datetime(2026, 2, 3, 4, 5, 6, tzinfo=UTC),
+    datetime(2026, 2, 3, 4, 5, 6, 789000, tzinfo=UTC),
     datetime(2026, 2, 3, 4, 5, 6, tzinfo=timezone(timedelta(hours=-3, minutes=-30))),
 )
 NAMES: Final = (
-    ("", "users"), ("shop", "users"), ("", "Zoë"), ("", unicodedata.normalize("NFD", "Zoë")),
+    ("", "users"),
+    ("shop", "users"),
+    ("", "Zoë"),
+    ("", unicodedata.normalize("NFD", "Zoë")),
     ("東京", "列車"),
 )
 
@@ -103,15 +132,14 @@ CREATE: Final = _command(
     1, CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, *create_arguments("", "users", MapMachine.TYPE, 0, b"")
 )
 PUT: Final = _command(2, USERS, MapMachine.TYPE, Op.PUT, [ALICE], encode_value({"age": 3}))
-GET: Final = Query(
-    SLOT, 1, USERS, 0, MapMachine.TYPE, QueryOp.GET, Read.LINEARIZABLE, 0, [ALICE], b""
-)
+GET: Final = Query(SLOT, 1, USERS, 0, MapMachine.TYPE, QueryOp.GET, Read.LINEARIZABLE, 0, [ALICE], b"")
 NOOP: Final = _command(3, PrimitiveId(SlotId(0), Revision(0)), Type.SESSION, SessionOp.NOOP, [], b"")
 CANCEL: Final = NOOP._replace(op=SessionOp.CANCEL)
 WITHDRAW: Final = PUT._replace(sequence=3, type=Type.SESSION, op=SessionOp.WITHDRAW, args=[2], body=b"")
 EXCEPTED: Final = PUT._replace(sequence=9, acknowledged=8, exceptions=(4, 6))
 BATCH: Final = CommandBatch(
-    *PUT._replace(sequence=3, acknowledged=2)[:-2], args=[[ALICE], [encode_key("bob")]],
+    *PUT._replace(sequence=3, acknowledged=2)[:-2],
+    args=[[ALICE], [encode_key("bob")]],
     bodies=[encode_value({"age": 4}), encode_value({"age": 5})],
 )
 FOLLOWING: Final = Register(SESSION_ID, FOLLOWS_MOVES | 1, 10_000)
@@ -150,11 +178,17 @@ ANSWERS: Final = {
 }
 
 MAP: Final = ShardMap(
-    7, CLUSTER_ID, SALT,
-    {NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"10.0.0.{n}:7400", f"10.0.0.{n}:7500", bytes([n]) * 16)
-     for n in (1, 2)},
+    7,
+    CLUSTER_ID,
+    SALT,
+    {
+        NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"10.0.0.{n}:7400", f"10.0.0.{n}:7500", bytes([n]) * 16)
+        for n in (1, 2)
+    },
     {GroupId(g): GroupInfo(GroupId(g), ((1, NodeId(1)), (2, NodeId(2)))) for g in (0, GROUP)},
-    [GROUP] * SLOTS, [1] * SLOTS, {GroupId(0): NodeId(1), GroupId(GROUP): NodeId(2)},
+    [GROUP] * SLOTS,
+    [1] * SLOTS,
+    {GroupId(0): NodeId(1), GroupId(GROUP): NodeId(2)},
 )
 EVENT: Final = encode_event(19, 0, 1, ALICE, PUT.body)
 REMOVAL: Final = encode_event(22, 1, 2, ALICE, b"", PUT.body)
@@ -162,9 +196,7 @@ REMOVAL: Final = encode_event(22, 1, 2, ALICE, b"", PUT.body)
 FRAMES: Final = {
     "hello": encode_hello("vector", CAPABILITIES._replace(features=())),
     "hello_with_features": encode_hello("vector"),
-    "hello_with_token": encode_hello(
-        "vector", CAPABILITIES._replace(features=()), "quorate_abcd_23456"
-    ),
+    "hello_with_token": encode_hello("vector", CAPABILITIES._replace(features=()), "quorate_abcd_23456"),
     "hello_without_versions": encode_control(FrameKind.HELLO, [2, "vector"]),
     "welcome": encode_welcome(Welcome(2, CLUSTER_ID, 1, BOOT_ID, 7, CAPABILITIES)),
     "refused": encode_refused("unavailable", "the cluster has not formed yet"),
@@ -196,9 +228,9 @@ FRAMES: Final = {
     ),
     "watching": encode_control(FrameKind.WATCHING, [1, GROUP, 18]),
     "events": encode_events(encode_part(1, EVENT + REMOVAL)),
-    "marks": encode_watermarks([
-        Watermark(GROUP, 22), Watermark(GROUP, 22, 1), Watermark(GROUP, 22, 1, False),
-    ]),
+    "marks": encode_watermarks(
+        [Watermark(GROUP, 22), Watermark(GROUP, 22, 1), Watermark(GROUP, 22, 1, False)]
+    ),
     "credit": encode_control(FrameKind.CREDIT, [1, len(EVENT + REMOVAL)]),
     "unwatch": encode_control(FrameKind.UNWATCH, [1]),
     "watch_ended": encode_control(FrameKind.WATCH_ENDED, [1, Code.UNAVAILABLE, "no replica here"]),
@@ -258,20 +290,32 @@ def vectors() -> dict[str, Any]:
             for at in (0, 1, 15)
         ],
         "keys": [
-            {"key": shown(key), "bytes": encode_key(key).hex(),
-             "partition of 16": partition_of_key(SALT, encode_key(key), 16)} for key in KEYS
+            {
+                "key": shown(key),
+                "bytes": encode_key(key).hex(),
+                "partition of 16": partition_of_key(SALT, encode_key(key), 16),
+            }
+            for key in KEYS
         ],
         "values": [{"value": shown(value), "bytes": encode_value(value).hex()} for value in VALUES],
         "records": {name: _record(*record) for name, record in RECORDS.items()},
         "answers": {
-            name: {"code": data[0], "revision": int.from_bytes(data[1:9], "big"), "result": data[9:].hex(),
-                   "bytes": data.hex()} for name, data in ANSWERS.items()
+            name: {
+                "code": data[0],
+                "revision": int.from_bytes(data[1:9], "big"),
+                "result": data[9:].hex(),
+                "bytes": data.hex(),
+            }
+            for name, data in ANSWERS.items()
         },
         "shard map": {
-            "version": MAP.version, "salt": SALT.hex(),
+            "version": MAP.version,
+            "salt": SALT.hex(),
             "nodes": [shown(list(node)) for node in MAP.nodes.values()],
             "groups": [[group.id, group.replicas] for group in MAP.groups.values()],
-            "leaders": list(MAP.leaders.items()), "owner of every slot": GROUP, "epoch of every slot": 1,
+            "leaders": list(MAP.leaders.items()),
+            "owner of every slot": GROUP,
+            "epoch of every slot": 1,
         },
         "frames": {name: _frame(data) for name, data in FRAMES.items()},
     }

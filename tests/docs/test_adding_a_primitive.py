@@ -58,21 +58,46 @@ def insert(folder: Path, where: str, text: str) -> None:
 def run(copy: Path, *command: str) -> None:
     """Runs Python in the copy, whose packages come before the installed ones."""
     done = subprocess.run(
-        [sys.executable, *command], cwd=copy, env={**os.environ, "PYTHONPATH": str(copy)},
-        capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
+        [sys.executable, *command],
+        cwd=copy,
+        env={**os.environ, "PYTHONPATH": str(copy)},
+        capture_output=True,
+        text=True,
+        timeout=2 * GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_the_type_lacks_nothing(copy: Path) -> None:
-    run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_registry.py",
-        "tests/docs/test_protocol_vectors.py", "tests/unit/primitives/host/test_cache_sizes.py",
-        "-k", "every")
+    run(
+        copy,
+        "-m",
+        "pytest",
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        "tests/unit/primitives/test_registry.py",
+        "tests/docs/test_protocol_vectors.py",
+        "tests/unit/primitives/host/test_cache_sizes.py",
+        "-k",
+        "every",
+    )
 
 
 def test_the_tests_of_rights_and_transactions_cover_it_without_a_change(copy: Path) -> None:
-    run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_transactions.py",
-        "tests/unit/shards/engine/access/test_access_matrix.py", "-k", "peak or tables")
+    run(
+        copy,
+        "-m",
+        "pytest",
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        "tests/unit/primitives/test_transactions.py",
+        "tests/unit/shards/engine/access/test_access_matrix.py",
+        "-k",
+        "peak or tables",
+    )
 
 
 @pytest.mark.cluster

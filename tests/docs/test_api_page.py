@@ -46,7 +46,10 @@ def test_each_column_of_the_styles_is_a_program(quorate_url: str, style: str) ->
     head.append("def main():" if style == "threads" else "async def main():")
     done = subprocess.run(
         [sys.executable, "-W", "error", "-c", "\n".join([*head, *body, start])],
-        env=environment(QUORATE_URL=quorate_url), capture_output=True, text=True, timeout=GUARD_S,
+        env=environment(QUORATE_URL=quorate_url),
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
         check=False,
     )
     assert (done.returncode, done.stdout) == (0, "3\n"), done.stderr

@@ -59,13 +59,18 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
         found.end()
 
 
-@pytest.mark.parametrize(("programs", "block"), [
-    pytest.param(
-        found[1], found[2], id=f"{PAGE.count(chr(10), 0, found.start()) + 2}:{found[1]}",
-        marks=() if found[1] in QUICK_PROGRAMS else pytest.mark.long("scenarios"),
-    )
-    for found in BLOCKS.finditer(PAGE)
-])
+@pytest.mark.parametrize(
+    ("programs", "block"),
+    [
+        pytest.param(
+            found[1],
+            found[2],
+            id=f"{PAGE.count(chr(10), 0, found.start()) + 2}:{found[1]}",
+            marks=() if found[1] in QUICK_PROGRAMS else pytest.mark.long("scenarios"),
+        )
+        for found in BLOCKS.finditer(PAGE)
+    ],
+)
 def test_the_commands_do_what_the_page_shows(reader: Reader, programs: str, block: str) -> None:
     missing = [program for program in programs.split() if shutil.which(program) is None]
     if missing:

@@ -95,9 +95,7 @@ def matches(shown: str, seen: str) -> bool:
 
 
 @pytest.mark.parametrize("example", [pytest.param(one, id=one.where) for one in EXAMPLES])
-def test_example_does_what_it_shows(
-    node: Node, place: tuple[Path, dict[str, str]], example: Example
-) -> None:
+def test_example_does_what_it_shows(node: Node, place: tuple[Path, dict[str, str]], example: Example) -> None:
     directory, env = place
     text = example.text.replace("127.0.0.1:7400", node.address)
     if example.language == "python":
@@ -115,8 +113,14 @@ def test_example_does_what_it_shows(
     steps = commands(text)
     script = "".join(f"{command}\necho '{MARK}'\n" for command, _ in steps)
     done = subprocess.run(
-        ["bash", "-c", f"exec 2>&1\n{script}"], cwd=directory, env=env, capture_output=True, text=True,
-        timeout=2 * GUARD_S, check=False, stdin=subprocess.DEVNULL,
+        ["bash", "-c", f"exec 2>&1\n{script}"],
+        cwd=directory,
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=2 * GUARD_S,
+        check=False,
+        stdin=subprocess.DEVNULL,
     )
     outputs = done.stdout.split(f"{MARK}\n")
     for (command, shown), seen in zip(steps, outputs, strict=False):

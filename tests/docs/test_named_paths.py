@@ -15,7 +15,16 @@ from quorate.bench.verify.world.faults import KINDS
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FOLDERS = (
-    "bench", "docs", "examples", "ops", "primitives", "quorate", "raftgroup", "router", "shards", "tests",
+    "bench",
+    "docs",
+    "examples",
+    "ops",
+    "primitives",
+    "quorate",
+    "raftgroup",
+    "router",
+    "shards",
+    "tests",
 )
 CODE = re.compile(r"^```.*?^```|`[^`\n]+`", re.MULTILINE | re.DOTALL)
 PATH = re.compile(rf"(?<![\w./-])(?:{'|'.join(FOLDERS)})/[\w./-]*")

@@ -48,8 +48,14 @@ class Shell:
             (binaries / name).chmod(0o755)
         env = environment(QUORATE_URL=url, PATH=f"{binaries}:{os.environ['PATH']}")
         self.process = subprocess.Popen(
-            ["timeout", str(limit_s), "bash", "-s"], cwd=directory, env=env, stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True,
+            ["timeout", str(limit_s), "bash", "-s"],
+            cwd=directory,
+            env=env,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
         )
 
     def run(self, command: str) -> str:

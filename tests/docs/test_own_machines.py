@@ -28,8 +28,13 @@ COMMANDS = re.findall(r"^\$ quorate (machine .*)\n(.*)$", PAGE, re.MULTILINE)
 def run(directory: Path, *command: str, url: str = "") -> str:
     """Runs Python where the page's files are, and returns what it printed."""
     done = subprocess.run(
-        [sys.executable, *command], cwd=directory, env=environment(QUORATE_URL=url),
-        capture_output=True, text=True, timeout=GUARD_S, check=False,
+        [sys.executable, *command],
+        cwd=directory,
+        env=environment(QUORATE_URL=url),
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -49,7 +54,10 @@ def test_the_pages_machine_passes_its_test(tmp_path: Path) -> None:
 
 def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: Path) -> None:
     (tmp_path / "seats.py").write_text(both_versions())
-    run(tmp_path, "-c", """if True:
+    run(
+        tmp_path,
+        "-c",
+        """if True:
         import pytest, quorate.testing
         from seats import Seats, SeatsBefore
         seats = quorate.testing.machine(SeatsBefore)
@@ -64,7 +72,8 @@ def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: P
         assert seats.ask("taken") == {"a1": "ann"}
         assert [seats.call("reserve", f"b{number}", "ann") for number in range(3)] == [True] * 3
         with pytest.raises(quorate.CommandRefused, match="ann has four seats"):
-            seats.call("reserve", "b3", "ann")""")
+            seats.call("reserve", "b3", "ann")""",
+    )
 
 
 @pytest.mark.long("scenarios")
@@ -90,10 +99,14 @@ def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) ->
             seats = client.machine("monday")
             for number in range(5):
                 assert seats.call("reserve", f"C{number}", "cat"), "the former version has no limit"
-            run(tmp_path, "-c", f"""if True:
+            run(
+                tmp_path,
+                "-c",
+                f"""if True:
                 import quorate.blocking, seats
                 with quorate.blocking.connect({cluster.url()!r}) as client:
-                    assert client.machine("monday", kind=seats.Seats).call("reserve", "B9", "bob")""")
+                    assert client.machine("monday", kind=seats.Seats).call("reserve", "B9", "bob")""",
+            )
             with pytest.raises(CommandRefused, match="cat has four seats"):
                 seats.call("reserve", "C5", "cat")
             seats.call("pay", "B8", "bob")

@@ -71,8 +71,16 @@ def test_prometheus_accepts_the_alerts_and_each_fires() -> None:
 def test_alertmanager_sends_critical_alerts_to_the_person_on_call() -> None:
     for severity, receiver in (("critical", "on-call"), ("warning", "channel"), ("info", "channel")):
         done = subprocess.run(
-            ["amtool", "config", "routes", "test", f"--config.file={RULES.with_name('alertmanager.yaml')}",
-             f"severity={severity}"],
-            capture_output=True, text=True, check=False,
+            [
+                "amtool",
+                "config",
+                "routes",
+                "test",
+                f"--config.file={RULES.with_name('alertmanager.yaml')}",
+                f"severity={severity}",
+            ],
+            capture_output=True,
+            text=True,
+            check=False,
         )
         assert (done.returncode, done.stdout.strip()) == (0, receiver), done.stderr

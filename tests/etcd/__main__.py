@@ -16,7 +16,10 @@ from pathlib import Path
 from tests.etcd import crowd, kubernetes, programs, storage
 
 SUITES = {
-    "go": programs.run_go, "jetcd": programs.run_jetcd, "leases": crowd.run_leases, "storage": storage.run,
+    "go": programs.run_go,
+    "jetcd": programs.run_jetcd,
+    "leases": crowd.run_leases,
+    "storage": storage.run,
 }
 
 

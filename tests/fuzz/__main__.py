@@ -87,10 +87,17 @@ def _run(name: str, seconds: int, keep: int, examples: Sequence[bytes], kept: Pa
         limits = [f"-timeout={INPUT_SECONDS_MAX}", f"-rss_limit_mb={MEMORY_MB_MAX}", "-max_len=4096"]
         failed = Path.cwd() / f"fuzz-{name}-"
         again = _again(name, Path(scratch))
-        code = subprocess.call([
-            again, f"-max_total_time={seconds}", f"-artifact_prefix={failed}", "-print_final_stats=1",
-            *limits, str(grown), *folders,
-        ])
+        code = subprocess.call(
+            [
+                again,
+                f"-max_total_time={seconds}",
+                f"-artifact_prefix={failed}",
+                "-print_final_stats=1",
+                *limits,
+                str(grown),
+                *folders,
+            ]
+        )
         if code:
             print(f"{name}: an input fails; it is in {failed}*, and keeps failing until it is mended")
             return 1

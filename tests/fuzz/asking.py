@@ -59,7 +59,8 @@ class Asking(Stage):
         self.run(length_ms)
         return {
             request: decode_answer(answer)
-            for frame in self.received if frame[4] == FrameKind.ANSWERS
+            for frame in self.received
+            if frame[4] == FrameKind.ANSWERS
             for request, answer in decode_answers(frame[HEADER_BYTES:])
         }
 
@@ -100,18 +101,28 @@ class Asking(Stage):
         return PrimitiveId(self.name(f"of {type_}")[1], decode_found(created.result).revision)
 
     def next(
-        self, primitive: PrimitiveId, type_: int, op: int, args: list[Any], body: bytes = b"", *,
+        self,
+        primitive: PrimitiveId,
+        type_: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
         slot: SlotId | None = None,
     ) -> Command:
         """Makes the session's next command without counting it. Its slot is the primitive's unless given."""
         slot = primitive.slot if slot is None else slot
         last = self.last[slot]
-        return Command(
-            ID, self.session, slot, 1, last + 1, last, primitive, 0, type_, op, (), args, body
-        )
+        return Command(ID, self.session, slot, 1, last + 1, last, primitive, 0, type_, op, (), args, body)
 
     def command(
-        self, primitive: PrimitiveId, type_: int, op: int, args: list[Any], body: bytes = b"", *,
+        self,
+        primitive: PrimitiveId,
+        type_: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
         slot: SlotId | None = None,
     ) -> bytes:
         """Encodes the session's next command, and counts it."""

@@ -75,7 +75,8 @@ def _bodies(data: bytes, decode: Callable[[bytes], Any]) -> Any:
 
 
 @target(
-    "client-frames", "frames of the client protocol, their envelopes, operations and answers",
+    "client-frames",
+    "frames of the client protocol, their envelopes, operations and answers",
     (_HELLO, _WELCOME, _OPS + _ANSWERS, encode_refused("protocol", "no"), _BATCH_ANSWERS),
 )
 def client_frames(data: bytes) -> None:
@@ -130,9 +131,12 @@ def _frames(data: bytes, piece: int) -> tuple[list[tuple[int, bytes]], bool]:
 
 
 @target(
-    "connection", "the protocol's state machine, of both ends, with their greetings",
+    "connection",
+    "the protocol's state machine, of both ends, with their greetings",
     (
-        b"\x00" + _HELLO + _OPS, b"\x01" + _WELCOME + _ANSWERS, b"\x01" + encode_refused("x", "y"),
+        b"\x00" + _HELLO + _OPS,
+        b"\x01" + _WELCOME + _ANSWERS,
+        b"\x01" + encode_refused("x", "y"),
         b"\x00" + _HELLO + encode_control(FrameKind.KEEPALIVE, [1, b"s" * 16, [[1, 2]]]),
     ),
 )
@@ -181,7 +185,8 @@ _EVENTS: Final = encode_part(
 )
 _WATCH: Final = WatchRequest(7, 1, 5, 1, 5, 9, 0, 20, -1, 3, b"ke", 4096, WHOLE)
 _CONTROLS: Final = (
-    (decode_watch, encode_watch), (decode_watermarks, encode_watermarks),
+    (decode_watch, encode_watch),
+    (decode_watermarks, encode_watermarks),
     (decode_credit, lambda found: encode_control(FrameKind.CREDIT, list(found))),
     (decode_unwatch, lambda found: encode_control(FrameKind.UNWATCH, [found])),
     (decode_watching, lambda found: encode_control(FrameKind.WATCHING, list(found))),
@@ -190,15 +195,21 @@ _CONTROLS: Final = (
 
 
 @target(
-    "watch-frames", "frames of watches: requests, events, marks, credit",
+    "watch-frames",
+    "frames of watches: requests, events, marks, credit",
     (
-        _EVENTS, *(frame[HEADER_BYTES:] for frame in (
-            encode_watch(_WATCH),
-            encode_watermarks([Watermark(1, 5), Watermark(1, 5, 7), Watermark(2, 9, 8, False)]),
-            encode_control(FrameKind.CREDIT, [7, 100]), encode_control(FrameKind.UNWATCH, [7]),
-            encode_control(FrameKind.WATCHING, [7, 1, 3]),
-            encode_control(FrameKind.WATCH_ENDED, [7, 1, "gone"]),
-        )),
+        _EVENTS,
+        *(
+            frame[HEADER_BYTES:]
+            for frame in (
+                encode_watch(_WATCH),
+                encode_watermarks([Watermark(1, 5), Watermark(1, 5, 7), Watermark(2, 9, 8, False)]),
+                encode_control(FrameKind.CREDIT, [7, 100]),
+                encode_control(FrameKind.UNWATCH, [7]),
+                encode_control(FrameKind.WATCHING, [7, 1, 3]),
+                encode_control(FrameKind.WATCH_ENDED, [7, 1, "gone"]),
+            )
+        ),
     ),
 )
 def watch_frames(data: bytes) -> None:

@@ -27,11 +27,14 @@ def etcd_messages(data: bytes) -> None:
 
 
 @target(
-    "etcd-json", "a connection of HTTP/1 with requests as JSON",
-    (b"POST /v3/kv/txn HTTP/1.1\r\nhost: x\r\ncontent-length: %d\r\n\r\n" % len(_JSON) + _JSON,
-     b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n" * 2,
-     b"GET /v3/watch HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
-     b"sec-websocket-key: a\r\n\r\n\x89\x80\0\0\0\0\x81\x82\0\0\0\0{}\x88\x80\0\0\0\0"),
+    "etcd-json",
+    "a connection of HTTP/1 with requests as JSON",
+    (
+        b"POST /v3/kv/txn HTTP/1.1\r\nhost: x\r\ncontent-length: %d\r\n\r\n" % len(_JSON) + _JSON,
+        b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n" * 2,
+        b"GET /v3/watch HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
+        b"sec-websocket-key: a\r\n\r\n\x89\x80\0\0\0\0\x81\x82\0\0\0\0{}\x88\x80\0\0\0\0",
+    ),
 )
 def etcd_json(data: bytes) -> None:
     """Requests are read or refused, and never raise anything else."""

@@ -26,8 +26,12 @@ from quorate.shards.frontends.grpc.wire.headers import ENTRY_BYTES, LIST_BYTES_M
 from tests.fuzz.target import Misread, read, same, target
 
 _FIELDS: Final = [
-    (b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/etcdserverpb.KV/Range"),
-    (b":authority", b"127.0.0.1:2379"), (b"content-type", b"application/grpc"), (b"te", b"trailers"),
+    (b":method", b"POST"),
+    (b":scheme", b"http"),
+    (b":path", b"/etcdserverpb.KV/Range"),
+    (b":authority", b"127.0.0.1:2379"),
+    (b"content-type", b"application/grpc"),
+    (b"te", b"trailers"),
     (b"grpc-timeout", b"4999812u"),
 ]
 _ENCODER: Final = hpack.Encoder()
@@ -53,14 +57,21 @@ def grpc_headers(data: bytes) -> None:
 
 
 @target(
-    "grpc", "a connection of a client of gRPC, behind its greeting",
+    "grpc",
+    "a connection of a client of gRPC, behind its greeting",
     (
-        frame(HEADERS, END_HEADERS, 1, _FIRST) + frame(DATA, END_STREAM, 1, _MESSAGE)
-        + frame(HEADERS, END_HEADERS, 3, _LATER) + frame(DATA, 0, 3, _MESSAGE * 2 + _MESSAGE[:7])
+        frame(HEADERS, END_HEADERS, 1, _FIRST)
+        + frame(DATA, END_STREAM, 1, _MESSAGE)
+        + frame(HEADERS, END_HEADERS, 3, _LATER)
+        + frame(DATA, 0, 3, _MESSAGE * 2 + _MESSAGE[:7])
         + frame(DATA, END_STREAM, 3, _MESSAGE[7:]),
-        frame(SETTINGS, 0, 0, b"\0\4\0\0\0\7") + frame(HEADERS, END_HEADERS | END_STREAM, 1, _FIRST)
-        + frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\7") + frame(RST_STREAM, 0, 1, bytes(4)),
-        frame(SETTINGS, ACK, 0, b"") + frame(PING, 0, 0, bytes(8)) + frame(HEADERS, 0, 1, _FIRST[:9])
+        frame(SETTINGS, 0, 0, b"\0\4\0\0\0\7")
+        + frame(HEADERS, END_HEADERS | END_STREAM, 1, _FIRST)
+        + frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\7")
+        + frame(RST_STREAM, 0, 1, bytes(4)),
+        frame(SETTINGS, ACK, 0, b"")
+        + frame(PING, 0, 0, bytes(8))
+        + frame(HEADERS, 0, 1, _FIRST[:9])
         + frame(9, END_HEADERS, 1, _FIRST[9:]),
         frame(HEADERS, END_HEADERS, 1, hpack.Encoder().encode([*_FIELDS, (b"grpc-encoding", b"gzip")]))
         + frame(DATA, END_STREAM, 1, b"\1" + len(_ZIPPED).to_bytes(4, "big") + _ZIPPED + _MESSAGE),

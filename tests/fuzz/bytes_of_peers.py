@@ -66,9 +66,15 @@ from tests.fuzz.target import read, same, target
 _AT: Final = SECTION_HEADER.size
 _MEMBERS: Final = Membership(tuple(ReplicaId(n) for n in (1, 2, 3)))
 _APPEND: Final = Message(
-    MessageKind.APPEND, ReplicaId(1), ReplicaId(2), Term(3), index=Index(7), log_term=Term(2),
+    MessageKind.APPEND,
+    ReplicaId(1),
+    ReplicaId(2),
+    Term(3),
+    index=Index(7),
+    log_term=Term(2),
     entries=[
-        Entry(Term(3), Index(8), EntryKind.NORMAL, b"data"), Entry(Term(3), Index(9), EntryKind.EMPTY, b""),
+        Entry(Term(3), Index(8), EntryKind.NORMAL, b"data"),
+        Entry(Term(3), Index(9), EntryKind.EMPTY, b""),
     ],
 )
 _BEAT: Final = Message(MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3), commit=Index(5), clock=99)
@@ -78,9 +84,11 @@ _PART: Final = Message(
 
 
 @target(
-    "peer-sections", "sections of a frame between nodes: consensus, operations passed on, read indexes",
+    "peer-sections",
+    "sections of a frame between nodes: consensus, operations passed on, read indexes",
     (
-        encode_raft(GroupId(1), _APPEND), section(SectionKind.HEARTBEATS, encode_beat(GroupId(1), _BEAT) * 2),
+        encode_raft(GroupId(1), _APPEND),
+        section(SectionKind.HEARTBEATS, encode_beat(GroupId(1), _BEAT) * 2),
         encode_forward_section(3, 4, GroupId(1), b"record") + encode_answer_section(-3, 4, b"answer"),
         encode_read_ask(GroupId(1), 5) + encode_read_reply(GroupId(1), 5, Index(9)),
     ),
@@ -102,8 +110,10 @@ def peer_sections(data: bytes) -> None:
 
 def _simple(part: bytes) -> None:
     pairs: tuple[tuple[Any, Any], ...] = (
-        (decode_forward_section, encode_forward_section), (decode_answer_section, encode_answer_section),
-        (decode_read_ask, encode_read_ask), (decode_read_reply, encode_read_reply),
+        (decode_forward_section, encode_forward_section),
+        (decode_answer_section, encode_answer_section),
+        (decode_read_ask, encode_read_ask),
+        (decode_read_reply, encode_read_reply),
     )
     for decode, encode in pairs:
         found = read(decode, part, ProtocolError)
@@ -112,14 +122,16 @@ def _simple(part: bytes) -> None:
 
 
 @target(
-    "snapshot-parts", "parts of snapshots, and what their receivers answer",
+    "snapshot-parts",
+    "parts of snapshots, and what their receivers answer",
     (
         encode_snapshot(GroupId(1), _PART, encode_head(_MEMBERS))[_AT:],
         encode_snapshot(
             GroupId(1), _PART, bytes((Part.ROWS,)) + encode_row(b"k", b"v") + encode_row(b"l", b"")
         )[_AT:],
         encode_snapshot(GroupId(1), _PART, encode_end(2, b"d" * 16))[_AT:],
-        encode_reply(Reply(GroupId(1), ReplicaId(2), 5, 2, 0, "no"))[_AT:], encode_head(_MEMBERS),
+        encode_reply(Reply(GroupId(1), ReplicaId(2), 5, 2, 0, "no"))[_AT:],
+        encode_head(_MEMBERS),
         encode_head(_MEMBERS, 9),
     ),
 )
@@ -148,15 +160,26 @@ def snapshot_parts(data: bytes) -> None:
 
 _HELLO: Final = Hello(PEER_VERSION, 0, "n1", "n2", b"s" * 16, b"b" * 16, b"")
 _STATEMENT: Final = Statement(
-    "n1", b"s" * 16, "h:1", "h:2", (("n1", "h:2"), ("n2", "i:2")), 4, 2,
-    (("n1", b"s" * 16), ("n2", b"t" * 16)), False, (), 0,
+    "n1",
+    b"s" * 16,
+    "h:1",
+    "h:2",
+    (("n1", "h:2"), ("n2", "i:2")),
+    4,
+    2,
+    (("n1", b"s" * 16), ("n2", b"t" * 16)),
+    False,
+    (),
+    0,
 )
 
 
 @target(
-    "handshake", "the greetings of two nodes, and what each was started with",
+    "handshake",
+    "the greetings of two nodes, and what each was started with",
     (
-        encode_hello(PeerFrameKind.HELLO, _HELLO)[8:], encode_refused(Refusal("part", "no\n"))[8:],
+        encode_hello(PeerFrameKind.HELLO, _HELLO)[8:],
+        encode_refused(Refusal("part", "no\n"))[8:],
         encode_statement(_STATEMENT)[8:],
         encode_hello(PeerFrameKind.HELLO, _HELLO._replace(levels=OWN_LEVELS, node=3))[8:],
         encode_request(JoinRequest("h:1", "h:2", True, (("zone", "a"),))),
@@ -182,4 +205,3 @@ def handshake(data: bytes) -> None:
     admission = read(decode_admission, data, ProtocolError)
     if admission is not None:
         same(admission, decode_admission(encode_admission(admission)), "an admission")
-

@@ -39,20 +39,27 @@ def of_nodes() -> list[list[bytes]]:
     """Handshakes of nodes that may dial this one, or not, and of one that wants to join."""
     found = []
     for name, purpose, node in (
-        ("a", Purpose.CARRY, 0), ("z", Purpose.CARRY, 0), ("a", Purpose.PROBE, 0), ("a", Purpose.CARRY, 7),
-        (NODE, Purpose.CARRY, 0), ("b", Purpose.JOIN, 0),
+        ("a", Purpose.CARRY, 0),
+        ("z", Purpose.CARRY, 0),
+        ("a", Purpose.PROBE, 0),
+        ("a", Purpose.CARRY, 7),
+        (NODE, Purpose.CARRY, 0),
+        ("b", Purpose.JOIN, 0),
     ):
         hello = Hello(PEER_VERSION, purpose, name, NODE, b"s" * 16, b"b" * 16, b"", OWN_LEVELS, node)
         place, cluster = "127.0.0.1:1", (("a", "127.0.0.1:1"), (NODE, "127.0.0.1:2"))
         statement = Statement(name, b"s" * 16, place, place, cluster, 1, 1, (), False, (), 5)
         joining = JoinRequest(place, place, True, (("zone", "x"),))
-        found.append([
-            encode_peer_hello(PeerFrameKind.HELLO, hello),
-            frame(PeerFrameKind.JOIN, encode_request(joining)) if purpose == Purpose.JOIN
-            else encode_statement(statement),
-            frame(PeerFrameKind.PING, b""),
-            frame(PeerFrameKind.SECTIONS, section(SectionKind.READ_ASK, encode_read_ask(1, 5)[5:])),  # type: ignore[arg-type]  # an int stands for a GroupId
-        ])
+        found.append(
+            [
+                encode_peer_hello(PeerFrameKind.HELLO, hello),
+                frame(PeerFrameKind.JOIN, encode_request(joining))
+                if purpose == Purpose.JOIN
+                else encode_statement(statement),
+                frame(PeerFrameKind.PING, b""),
+                frame(PeerFrameKind.SECTIONS, section(SectionKind.READ_ASK, encode_read_ask(1, 5)[5:])),  # type: ignore[arg-type]  # an int stands for a GroupId
+            ]
+        )
     codes = (RefusalCode.STOP, RefusalCode.DISCONNECT, RefusalCode.REMOVED, RefusalCode.UPGRADE)
     return [*found, *([encode_refused(Refusal(code, "no"))] for code in codes)]
 
@@ -64,14 +71,23 @@ def of_browsers() -> list[list[bytes]]:
         f"GET {path} HTTP/1.1\r\nhost: localhost\r\naccept: */*\r\n\r\n".encode("latin-1") for path in paths
     ]
     return [
-        plain, plain[:1], plain[2:3],
+        plain,
+        plain[:1],
+        plain[2:3],
         [b"GET /livez HTTP/1.0\r\n\r\n"],
         [b"POST /api/balance HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n", b"a=1&b=%ff"],
-        [b"POST / HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n",
-         b"5\r\nhello\r\n", b"0\r\n\r\n"],
-        [b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: websocket\r\nconnection: upgrade\r\n"
-         b"sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"],
-        [b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: h2c\r\nconnection: upgrade, http2-settings\r\n"
-         b"http2-settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n"],
+        [
+            b"POST / HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n",
+            b"5\r\nhello\r\n",
+            b"0\r\n\r\n",
+        ],
+        [
+            b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: websocket\r\nconnection: upgrade\r\n"
+            b"sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
+        ],
+        [
+            b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: h2c\r\nconnection: upgrade, http2-settings\r\n"
+            b"http2-settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n"
+        ],
         [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\0\0\0\4\0\0\0\0\0", b"\0\0\x04\x08\0\0\0\0\0\0\0\0\1"],
     ]

@@ -26,8 +26,24 @@ _KEYS: Final = [encode_key(key) for key in ("k", "l", 5)]
 _VALUES: Final = [encode_value(value) for value in (1, "x", b"y", None, 1 << 40)]
 _USUAL: Final = (*_KEYS, 0, 0, 1, 1, 2, len(_VALUES[1]), "", "p")
 _OTHERS: Final = (
-    -1, 16, 1000, 1 << 31, 1 << 62, 1 << 63, (1 << 64) - 1, -1 << 63, True, False, 0.0, 1.0, None, "\0", b"",
-    [1, b"x"], [[0, 1]], {1: 2},
+    -1,
+    16,
+    1000,
+    1 << 31,
+    1 << 62,
+    1 << 63,
+    (1 << 64) - 1,
+    -1 << 63,
+    True,
+    False,
+    0.0,
+    1.0,
+    None,
+    "\0",
+    b"",
+    [1, b"x"],
+    [[0, 1]],
+    {1: 2},
 )
 
 
@@ -37,7 +53,7 @@ class Commands:
     def __init__(self, random: Random) -> None:
         self._random: Final = random
         self._taken: dict[int, dict[int, list[tuple[list[Any], bytes]]]] = {
-            Type.CATALOG: {CatalogOp.CREATE: [create_arguments("", "p", Type.CATALOG + 16, None, None)]},
+            Type.CATALOG: {CatalogOp.CREATE: [create_arguments("", "p", Type.CATALOG + 16, None, None)]}
         }
         """By type and operation: arguments and body."""
 
@@ -62,7 +78,8 @@ class Commands:
         group = small_group(types)
         sessions = [group.client("a"), group.client("b")]
         primitives = {
-            number: group.create(sessions[0], f"p{number}", type=number) for number in sorted(group.machines)
+            number: group.create(sessions[0], f"p{number}", type=number)
+            for number in sorted(group.machines)
             if number > Type.SYSTEM and not OPERATIONS[number].has_class
         }
         primitives[Type.CATALOG] = CATALOG_ID

@@ -56,11 +56,19 @@ from tests.helpers.local_group import config_of
 GROUPS: Final = (GroupId(1), GroupId(2))
 _U16, _U32, _U64 = (1 << 16) - 1, (1 << 32) - 1, (1 << 64) - 1
 _NUMBERS: Final = {
-    "group": (SYSTEM_GROUP, 3, _U32), "slot": (0, 1, SLOTS - 1, SLOTS, GROUP_SLOT), "epoch": (0, 2, _U32),
+    "group": (SYSTEM_GROUP, 3, _U32),
+    "slot": (0, 1, SLOTS - 1, SLOTS, GROUP_SLOT),
+    "epoch": (0, 2, _U32),
     "number": (0, 1, _U64),
-    "sequence": (0, 1, 1 << 32, (1 << 63) - 1, 1 << 63, _U64), "acknowledged": (1, 2, 1 << 63, _U64),
-    "partition": (1, _U16), "type": (0, 1, 2, 3, 99, 255), "op": (0, 255), "read": (1, 2, 3, 4, 255),
-    "bound": (1, 1 << 63, _U64), "timeout_ms": (0, 1, _U32), "count": (0, 2, _U32),
+    "sequence": (0, 1, 1 << 32, (1 << 63) - 1, 1 << 63, _U64),
+    "acknowledged": (1, 2, 1 << 63, _U64),
+    "partition": (1, _U16),
+    "type": (0, 1, 2, 3, 99, 255),
+    "op": (0, 255),
+    "read": (1, 2, 3, 4, 255),
+    "bound": (1, 1 << 63, _U64),
+    "timeout_ms": (0, 1, _U32),
+    "count": (0, 2, _U32),
 }
 """Unusual and invalid numbers for a field."""
 _EXCEPTIONS: Final = ((0,), (1,), (3, 2), (1, 1), (_U64,), (1 << 63, 5))
@@ -120,10 +128,26 @@ class Sender:
         session.last[slot] = sequence = session.last[slot] + 1
         name = name_in(self._salt, slot, f"of {type_} ")
         args, body = create_arguments("", name, type_, 0, config_of(type_))
-        answer = self._ask(group, encode_command(Command(
-            session.id, session.number, slot, 1, sequence, sequence - 1, CATALOG_ID, 0, Type.CATALOG,
-            CatalogOp.CREATE, (), args, body,
-        )))
+        answer = self._ask(
+            group,
+            encode_command(
+                Command(
+                    session.id,
+                    session.number,
+                    slot,
+                    1,
+                    sequence,
+                    sequence - 1,
+                    CATALOG_ID,
+                    0,
+                    Type.CATALOG,
+                    CatalogOp.CREATE,
+                    (),
+                    args,
+                    body,
+                )
+            ),
+        )
         return slot, PrimitiveId(slot, decode_found(answer.result).revision), type_
 
     def _ask(self, group: _Group, record: bytes) -> Answer:
@@ -159,10 +183,13 @@ class Sender:
             session, group.sessions[at] = group.sessions[at], self._register(group)
             record = encode_end_session(EndSession(session.id, self._odd("number", session.number)))
         elif kind < 10:
-            record = encode_register(Register(
-                self._random.choice((group.sessions[0].id, bytes(16), self._random.randbytes(16))),
-                self._odd("count", 1), self._odd("timeout_ms", 5000),
-            ))
+            record = encode_register(
+                Register(
+                    self._random.choice((group.sessions[0].id, bytes(16), self._random.randbytes(16))),
+                    self._odd("count", 1),
+                    self._odd("timeout_ms", 5000),
+                )
+            )
         else:
             record = self._operation(group, kind)
         self._send(self._odd("group", group.id), record)
@@ -173,9 +200,17 @@ class Sender:
         slot, primitive, type_ = self._target(group)
         self._watches += 1
         wanted = WatchRequest(
-            self._watches, group.id, slot, self._odd("epoch", 1), *primitive, self._odd("partition", 0),
-            type_, random.choice((-1, 0, 5, 1000, _U64)), random.randrange(4),
-            random.choice((b"", b"\1", encode_key("k"))), random.choice((0, 1, 100_000)),
+            self._watches,
+            group.id,
+            slot,
+            self._odd("epoch", 1),
+            *primitive,
+            self._odd("partition", 0),
+            type_,
+            random.choice((-1, 0, 5, 1000, _U64)),
+            random.randrange(4),
+            random.choice((b"", b"\1", encode_key("k"))),
+            random.choice((0, 1, 100_000)),
             random.choice((WHOLE, 0, 1)),
         )
         self._stage.frame(FrameKind.WATCH, encode_watch(wanted)[HEADER_BYTES:])
@@ -206,10 +241,20 @@ class Sender:
         op, args, body = self._commands.next(type_)
         op = self._odd("op", op)
         if kind < 60:
-            return encode_query(Query(
-                slot, epoch, primitive, partition, type_, op, self._odd("read", 0), self._odd("bound", 0),
-                args, body,
-            ))
+            return encode_query(
+                Query(
+                    slot,
+                    epoch,
+                    primitive,
+                    partition,
+                    type_,
+                    op,
+                    self._odd("read", 0),
+                    self._odd("bound", 0),
+                    args,
+                    body,
+                )
+            )
         session = random.choice(group.sessions)
         last = session.last.get(slot, 0)
         number, sequence = self._odd("number", session.number), self._odd("sequence", last + 1)
@@ -219,14 +264,40 @@ class Sender:
         if not self._is_odd:
             session.last[slot] = last + count
         if kind < 150:
-            return encode_command(Command(
-                session.id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
-                exceptions, args, body,
-            ))
-        return encode_batch(CommandBatch(
-            session.id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
-            exceptions, [args] * count, [body] * count,
-        ))
+            return encode_command(
+                Command(
+                    session.id,
+                    number,
+                    slot,
+                    epoch,
+                    sequence,
+                    acknowledged,
+                    primitive,
+                    partition,
+                    type_,
+                    op,
+                    exceptions,
+                    args,
+                    body,
+                )
+            )
+        return encode_batch(
+            CommandBatch(
+                session.id,
+                number,
+                slot,
+                epoch,
+                sequence,
+                acknowledged,
+                primitive,
+                partition,
+                type_,
+                op,
+                exceptions,
+                [args] * count,
+                [body] * count,
+            )
+        )
 
 
 def run(seed: int, records: int) -> None:

@@ -55,11 +55,17 @@ from tests.fuzz.target import Misread, read, same, target
 
 
 @target(
-    "codec", "envelopes, values and keys",
+    "codec",
+    "envelopes, values and keys",
     (
         pack([1, -1, 2**64 - 1, b"b", "s", None, True, 1.5, [1, [2]], {"k": 1}]),
-        encode_value({"a": [1, 2.5, None, b"x"], "b": "y"}), encode_value(-(2**63)), encode_key("key"),
-        encode_key(b"key"), encode_key(-5), b"\xc0\x74" + b"2024-01-01T00:00:00Z", b"quorate!",
+        encode_value({"a": [1, 2.5, None, b"x"], "b": "y"}),
+        encode_value(-(2**63)),
+        encode_key("key"),
+        encode_key(b"key"),
+        encode_key(-5),
+        b"\xc0\x74" + b"2024-01-01T00:00:00Z",
+        b"quorate!",
     ),
 )
 def codec(data: bytes) -> None:
@@ -86,26 +92,41 @@ _COMMAND: Final = Command(
 _BATCH: Final = CommandBatch(*_COMMAND[:-2], [[1, "x"], [b"key"], []], [b"body", b"", b"other"])
 _QUERY: Final = Query(SlotId(3), 1, PrimitiveId(SlotId(3), Revision(9)), 0, 20, 1, 3, 500, [b"k"], b"")
 _ENCODERS: Final[dict[type, Any]] = {
-    Command: encode_command, CommandBatch: encode_batch, Register: encode_register,
-    EndSession: encode_end_session, Expire: encode_expire, Close: encode_close,
-    Fire: encode_fire, Marker: encode_marker, Open: encode_open,
-    Internal: encode_internal, Delete: encode_delete, FinishDeletion: encode_finish_deletion,
+    Command: encode_command,
+    CommandBatch: encode_batch,
+    Register: encode_register,
+    EndSession: encode_end_session,
+    Expire: encode_expire,
+    Close: encode_close,
+    Fire: encode_fire,
+    Marker: encode_marker,
+    Open: encode_open,
+    Internal: encode_internal,
+    Delete: encode_delete,
+    FinishDeletion: encode_finish_deletion,
     Compare: encode_compare,
 }
 _ID: Final = PrimitiveId(SlotId(3), Revision(9))
 _RECORDS: Final = (
-    encode_command(_COMMAND), encode_register(Register(b"s" * 16, 1, 5000)), encode_fire(Fire(100)),
-    encode_expire(Expire(b"s" * 16, 7)), encode_close(Close(b"s" * 16, 7)), encode_marker(Marker(b"n" * 28)),
+    encode_command(_COMMAND),
+    encode_register(Register(b"s" * 16, 1, 5000)),
+    encode_fire(Fire(100)),
+    encode_expire(Expire(b"s" * 16, 7)),
+    encode_close(Close(b"s" * 16, 7)),
+    encode_marker(Marker(b"n" * 28)),
     encode_open(Open(SlotId(4), _ID, 1, 20, Revision(8), b"config")),
-    encode_internal(Internal(2, 1, [1, b"x"], b"body")), encode_delete(Delete(SlotId(3), _ID, 1)),
+    encode_internal(Internal(2, 1, [1, b"x"], b"body")),
+    encode_delete(Delete(SlotId(3), _ID, 1)),
     encode_finish_deletion(FinishDeletion(SlotId(3), Revision(9))),
     encode_end_session(EndSession(b"s" * 16, 7)),
-    encode_batch(_BATCH), encode_compare(Compare(SlotId(3), _ID, 0, 5000, [("n1", b"d" * 8)])),
+    encode_batch(_BATCH),
+    encode_compare(Compare(SlotId(3), _ID, 0, 5000, [("n1", b"d" * 8)])),
 )
 
 
 @target(
-    "records", "commands, queries and all else that a group logs",
+    "records",
+    "commands, queries and all else that a group logs",
     (*_RECORDS, encode_query(_QUERY), encode_entry(1234, _RECORDS)),
 )
 def records(data: bytes) -> None:
@@ -134,7 +155,8 @@ _ENTRY_HEAD: Final = struct.Struct(">QQB")
 
 
 @target(
-    "log-records", "stored log entries",
+    "log-records",
+    "stored log entries",
     (
         logrecord.encode_record(Entry(Term(3), Index(8), EntryKind.NORMAL, b"data")),
         _ENTRY_HEAD.pack(3, 8, 1) + b"data",
@@ -165,15 +187,18 @@ def _batch(number: int, synced: int) -> bytes:
     return bytes(12) + b"\x05\x01" + bytes((len(ROUND_KEY),)) + ROUND_KEY + bytes((len(row),)) + row
 
 
-_WAL: Final = wal_record(1, _batch(1, 0)) + wal_record(2, _batch(2, 1)[:20]) + wal_record(
-    4, _batch(2, 1)[20:]
+_WAL: Final = (
+    wal_record(1, _batch(1, 0)) + wal_record(2, _batch(2, 1)[:20]) + wal_record(4, _batch(2, 1)[20:])
 )
 
 
 @target(
-    "wal", "the store's write-ahead log",
+    "wal",
+    "the store's write-ahead log",
     (
-        b"\x00" + _WAL, b"\x01\x01\x30" + _batch(1, 0)[:0x30], b"\x01\x01\x05" + bytes(5) + b"\x02\x02\x00",
+        b"\x00" + _WAL,
+        b"\x01\x01\x30" + _batch(1, 0)[:0x30],
+        b"\x01\x01\x05" + bytes(5) + b"\x02\x02\x00",
         b"\x01" + b"\x01\xff" + bytes(12) + b"\x05" + b"\xff" * 242,
     ),
 )

@@ -23,7 +23,10 @@ _ROOT: Final = Path(__file__).parents[2]
 def test_replicas_of_both_releases_give_the_same_answers_and_state(seed: int) -> None:
     done = subprocess.run(
         [sys.executable, "-P", random_commands.__file__, str(seed)],
-        env={**os.environ, "PYTHONPATH": str(_ROOT)}, capture_output=True, text=True, check=True,
+        env={**os.environ, "PYTHONPATH": str(_ROOT)},
+        capture_output=True,
+        text=True,
+        check=True,
     )
     for interpreted, compiled in zip(done.stdout.splitlines(), random_commands.answers(seed), strict=True):
         assert interpreted == compiled

@@ -123,8 +123,10 @@ def test_marks_of_as_many_watches_as_there_may_be_go_in_several_frames() -> None
 @pytest.mark.parametrize(
     "payload",
     [
-        pack(["5", 1, SESSION, [[LED, 9]]]), pack([1 << 63, 1, SESSION, [[LED, 9]]]),
-        pack([None, 1, SESSION, [[LED, 9]]]), pack([]),
+        pack(["5", 1, SESSION, [[LED, 9]]]),
+        pack([1 << 63, 1, SESSION, [[LED, 9]]]),
+        pack([None, 1, SESSION, [[LED, 9]]]),
+        pack([]),
     ],
 )
 def test_a_keepalive_that_is_passed_on_for_no_connection_stops_nothing(payload: bytes) -> None:
@@ -146,8 +148,10 @@ def test_an_answer_passed_back_that_is_too_short_stops_nothing(answer: bytes) ->
 @pytest.mark.parametrize(
     "report",
     [
-        [NONCE + b"n", 1, 2, 9, b"d" * 16, 3], [NONCE[1:], 1, 2, 9, b"d" * 16, 3],
-        [NONCE, 1, 2, 9, b"d" * 16, INT_MAX + 1], [NONCE, 1, 2, INT_MAX + 1, b"d" * 16, 3],
+        [NONCE + b"n", 1, 2, 9, b"d" * 16, 3],
+        [NONCE[1:], 1, 2, 9, b"d" * 16, 3],
+        [NONCE, 1, 2, 9, b"d" * 16, INT_MAX + 1],
+        [NONCE, 1, 2, INT_MAX + 1, b"d" * 16, 3],
         [NONCE, 1, 2, 9, b"d" * 60_000, 3],
     ],
 )

@@ -75,9 +75,7 @@ def test_an_entry_is_never_put_under_a_malformed_key(key: bytes) -> None:
     ("flags", "revision"),
     [(Flag.IF_VALUE, 0), (Flag.IF_ABSENT | Flag.IF_REVISION, 0), (Flag.PREVIOUS, 7), (0, 7), (32, 0)],
 )
-def test_a_put_with_a_condition_that_a_put_does_not_have_writes_nothing(
-    flags: int, revision: int
-) -> None:
+def test_a_put_with_a_condition_that_a_put_does_not_have_writes_nothing(flags: int, revision: int) -> None:
     stage, primitive = _stage()
     args = [encode_key("conditional"), 0, flags, revision]
     _refuses(stage, encode_command(stage.next(primitive, TYPE, Op.PUT, args, VALUE)), "map PUT")
@@ -86,8 +84,13 @@ def test_a_put_with_a_condition_that_a_put_does_not_have_writes_nothing(
 
 @pytest.mark.parametrize(
     ("type_", "partitions", "configuration"),
-    [(QueueMachine.TYPE, 0, b"many"), (QueueMachine.TYPE, 0, bytes(8)), (QueueMachine.TYPE, None, b""),
-     (TYPE, 0, b"\1"), (99, 0, b"")],
+    [
+        (QueueMachine.TYPE, 0, b"many"),
+        (QueueMachine.TYPE, 0, bytes(8)),
+        (QueueMachine.TYPE, None, b""),
+        (TYPE, 0, b"\1"),
+        (99, 0, b""),
+    ],
 )
 def test_nothing_is_created_that_its_type_cannot_be(
     type_: int, partitions: int | None, configuration: bytes
@@ -125,7 +128,9 @@ def test_an_entry_is_put_only_into_the_partition_that_its_key_hashes_to() -> Non
         keys[partition_of_key(shard_map.salt, key, 8) == own] = key
     wrong = keys[False]
     for op, args, body in (
-        (Op.PUT, [wrong], VALUE), (Op.INCREMENT, [wrong, 1], b""), (Op.LOCK, [wrong, True], b""),
+        (Op.PUT, [wrong], VALUE),
+        (Op.INCREMENT, [wrong, 1], b""),
+        (Op.LOCK, [wrong, True], b""),
         (Op.PUT_MANY, [0, keys[True], 1, wrong, 1], b"\1\1"),
     ):
         command = stage.next(spread, TYPE, op, args, body, slot=slots[own])._replace(partition=own)

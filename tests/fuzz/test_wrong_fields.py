@@ -40,7 +40,8 @@ def _stage() -> tuple[Asking, dict[int, PrimitiveId]]:
 def _operations(what: str) -> list[Any]:
     return [
         pytest.param(type_, op, operation, id=f"{NAMES[type_]}-{operation.name}")
-        for type_, described in OPERATIONS.items() for op, operation in getattr(described, what).items()
+        for type_, described in OPERATIONS.items()
+        for op, operation in getattr(described, what).items()
     ]
 
 

@@ -49,10 +49,23 @@ NONCE: Final = b"n" * 28
 """Stands for the nonce of the current marker."""
 
 _REGISTER: Final = encode_register(Register(b"t" * 16, 1, 5000))
-_BATCH: Final = encode_batch(CommandBatch(
-    b"s" * 16, 7, SlotId(3), 1, 1, 0, PrimitiveId(SlotId(3), Revision(9)), 0, 17, 2, (), [[1], [2]],
-    [b"", b""],
-))
+_BATCH: Final = encode_batch(
+    CommandBatch(
+        b"s" * 16,
+        7,
+        SlotId(3),
+        1,
+        1,
+        0,
+        PrimitiveId(SlotId(3), Revision(9)),
+        0,
+        17,
+        2,
+        (),
+        [[1], [2]],
+        [b"", b""],
+    )
+)
 _PASSED_ON: Final = encode_requests([(4, _ELSEWHERE, _REGISTER)])[HEADER_BYTES:]
 _HASHES: Final = encode_control(FrameKind.STATUS_REQUEST, [1, True])[HEADER_BYTES:]
 
@@ -157,7 +170,8 @@ def _of_section(data: bytes) -> bytes:
 
 
 @target(
-    "node-sections", "sections of a peer, but for consensus, as a whole node takes them",
+    "node-sections",
+    "sections of a peer, but for consensus, as a whole node takes them",
     (
         _of_section(encode_forward_section(3, 4, _GROUP, encode_register(Register(b"s" * 16, 1, 5000))))
         + _of_section(encode_answer_section(-3, 4, b"answer")),
@@ -168,7 +182,8 @@ def _of_section(data: bytes) -> bytes:
         piece(SectionKind.ADMIN, pack([5, "session-end", 1, b"s" * 16])),
         piece(SectionKind.ADMIN, pack([5, "sessions", 1, 0, 10])),
         piece(SectionKind.ADMIN_REPLY, pack([5, 0, "", b"\xf6"])),
-        piece(SectionKind.SNAPSHOT_REPLY, bytes(29) + b"no"), piece(99, b""),
+        piece(SectionKind.SNAPSHOT_REPLY, bytes(29) + b"no"),
+        piece(99, b""),
     ),
 )
 def node_sections(data: bytes) -> None:
@@ -192,17 +207,26 @@ def node_sections(data: bytes) -> None:
 
 
 @target(
-    "node-frames", "frames of a client, as a whole node takes them",
+    "node-frames",
+    "frames of a client, as a whole node takes them",
     (
         piece(FrameKind.OPS, encode_requests([(1, 1, encode_register(Register(b"s" * 16, 1, 5000)))])[8:]),
-        *(piece(kind, encode_control(kind, items)[HEADER_BYTES:]) for kind, items in (
-            (FrameKind.MAP_REQUEST, []), (FrameKind.KEEPALIVE, [1, b"s" * 16, [[1, 7], [2, 8]]]),
-            (FrameKind.STATUS_REQUEST, [1, True]), (FrameKind.STATUS_REQUEST, [2, False]),
-            (FrameKind.CREDIT, [7, 100]), (FrameKind.UNWATCH, [7]), (FrameKind.ADMIN, [1, "replicas"]),
-            (FrameKind.ADMIN, [1, "sessions", 1, 0, 10]), (FrameKind.ADMIN, [1, "group", 1]),
-            (FrameKind.ADMIN, [1, "session", 1, b"s" * 16]),
-            (FrameKind.ADMIN, [1, "group-transfer", 1, "n2"]),
-        )),
+        *(
+            piece(kind, encode_control(kind, items)[HEADER_BYTES:])
+            for kind, items in (
+                (FrameKind.MAP_REQUEST, []),
+                (FrameKind.KEEPALIVE, [1, b"s" * 16, [[1, 7], [2, 8]]]),
+                (FrameKind.STATUS_REQUEST, [1, True]),
+                (FrameKind.STATUS_REQUEST, [2, False]),
+                (FrameKind.CREDIT, [7, 100]),
+                (FrameKind.UNWATCH, [7]),
+                (FrameKind.ADMIN, [1, "replicas"]),
+                (FrameKind.ADMIN, [1, "sessions", 1, 0, 10]),
+                (FrameKind.ADMIN, [1, "group", 1]),
+                (FrameKind.ADMIN, [1, "session", 1, b"s" * 16]),
+                (FrameKind.ADMIN, [1, "group-transfer", 1, "n2"]),
+            )
+        ),
         piece(FrameKind.OPS, encode_requests([(1, 1, _BATCH), (3, 2, _BATCH)])[8:]),
         piece(FrameKind.WATCH, encode_watch(WatchRequest(7, 1, 5, 1, 5, 9, 0, 20, 0, 3, b"", 99))[8:]),
     ),

@@ -42,13 +42,25 @@ NODE: Final = encode_key("key\0")
 VALUE: Final = encode_value(7)
 _REQUESTS: Final = {
     "TRANSACT": encode_transaction(EtcdTransaction((), (EtcdPut(b"key"),))),
-    "READ": encode_transaction(EtcdTransaction()), "RANGE": encode_range(EtcdRange(b"key")),
-    "COUNT": encode_keys(b"key", b""), "LEASE_KEYS": encode_keys(b""),
+    "READ": encode_transaction(EtcdTransaction()),
+    "RANGE": encode_range(EtcdRange(b"key")),
+    "COUNT": encode_keys(b"key", b""),
+    "LEASE_KEYS": encode_keys(b""),
 }
 """The bodies of operations on etcd's key spaces."""
 _MALFORMED_KEYS: Final = (
-    b"", b"\0", b"\1", b"\1\0\0\0\7", b"\1" + bytes(9), b"\3\xff", b"\3\xc0\x80", b"\3\xed\xa0\x80", b"\4key",
-    b"key", b"\2" + bytes(ENCODED_KEY_BYTES_MAX), b"\3" + b"k" * ENCODED_KEY_BYTES_MAX,
+    b"",
+    b"\0",
+    b"\1",
+    b"\1\0\0\0\7",
+    b"\1" + bytes(9),
+    b"\3\xff",
+    b"\3\xc0\x80",
+    b"\3\xed\xa0\x80",
+    b"\4key",
+    b"key",
+    b"\2" + bytes(ENCODED_KEY_BYTES_MAX),
+    b"\3" + b"k" * ENCODED_KEY_BYTES_MAX,
 )
 _NO_NUMBERS: Final = ("1", b"1", True, [1], 1.5)
 
@@ -92,9 +104,17 @@ _WRONG: Final[dict[type[Argument], Callable[[Any], Iterator[Any]]]] = {
     Text: lambda argument: iter((b"text", 1, None)),
     Name: _wrong_names,
     Prefix: lambda argument: iter((*_MALFORMED_KEYS, encode_key(7), KEY + bytes(1010), "key", 1, None)),
-    NodePath: lambda argument: iter((
-        *_MALFORMED_KEYS, KEY, NODE + b"\0", "/key", 1, None, *(() if argument.or_top else (encode_key(""),))
-    )),
+    NodePath: lambda argument: iter(
+        (
+            *_MALFORMED_KEYS,
+            KEY,
+            NODE + b"\0",
+            "/key",
+            1,
+            None,
+            *(() if argument.or_top else (encode_key(""),)),
+        )
+    ),
 }
 
 

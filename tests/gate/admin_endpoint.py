@@ -13,7 +13,9 @@ from tests.gate.way import CLOSED, DEPTH, READS, Caller, Refused, Way, push
 
 _CHANGE = "/api/end-session"
 _STATUSES = {
-    400: Status.INVALID_ARGUMENT, 401: Status.UNAUTHENTICATED, 403: Status.PERMISSION_DENIED,
+    400: Status.INVALID_ARGUMENT,
+    401: Status.UNAUTHENTICATED,
+    403: Status.PERMISSION_DENIED,
     413: Status.INVALID_ARGUMENT,
 }
 

@@ -21,8 +21,13 @@ from tests.helpers.waiting import GUARD_S
 from tests.languages.api import Api
 
 _JSON_PATHS = {
-    "Put": "/v3/kv/put", "Range": "/v3/kv/range", "Txn": "/v3/kv/txn", "Watch": "/v3/watch",
-    "LeaseKeepAlive": "/v3/lease/keepalive", "Lock": "/v3/lock/lock", "Authenticate": "/v3/auth/authenticate",
+    "Put": "/v3/kv/put",
+    "Range": "/v3/kv/range",
+    "Txn": "/v3/kv/txn",
+    "Watch": "/v3/watch",
+    "LeaseKeepAlive": "/v3/lease/keepalive",
+    "Lock": "/v3/lock/lock",
+    "Authenticate": "/v3/auth/authenticate",
 }
 
 

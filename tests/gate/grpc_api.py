@@ -19,7 +19,8 @@ CALLS = 16
 """The calls that an unauthenticated connection may have."""
 _KEY = cbor2.dumps(KEY)
 _KINDS = {
-    "Unauthenticated": Status.UNAUTHENTICATED, "PermissionDenied": Status.PERMISSION_DENIED,
+    "Unauthenticated": Status.UNAUTHENTICATED,
+    "PermissionDenied": Status.PERMISSION_DENIED,
     "SessionLost": Status.ABORTED,
 }
 """The statuses of errors within a batch."""
@@ -120,7 +121,8 @@ class GrpcCaller(Caller):
             steps = own + field(2, field(2, path_of("Client.Transact").encode()) + field(3, steps))
         groups = b"\x7b" * DEPTH + b"\x7c" * DEPTH
         return [
-            lambda: send("Client.Transact", steps), lambda: send("Map.Put", groups),
+            lambda: send("Client.Transact", steps),
+            lambda: send("Map.Put", groups),
             translated()(lambda: self._api.call("Map.Get", self._target, key=b"\x81" * DEPTH + b"\x00")),
         ]
 

@@ -22,9 +22,14 @@ CONNECTS_MAX = 5
 """A client connects again after a lost right. It gives up on a node that keeps closing."""
 _KEY = b"\x03" + KEY.encode()
 _STATUSES = {
-    "denied": Status.UNAUTHENTICATED, "protocol": Status.INVALID_ARGUMENT, 16: Status.ABORTED,
-    20: Status.NOT_FOUND, 23: Status.INVALID_ARGUMENT, 24: Status.INVALID_ARGUMENT,
-    30: Status.PERMISSION_DENIED, 36: Status.RESOURCE_EXHAUSTED,
+    "denied": Status.UNAUTHENTICATED,
+    "protocol": Status.INVALID_ARGUMENT,
+    16: Status.ABORTED,
+    20: Status.NOT_FOUND,
+    23: Status.INVALID_ARGUMENT,
+    24: Status.INVALID_ARGUMENT,
+    30: Status.PERMISSION_DENIED,
+    36: Status.RESOURCE_EXHAUSTED,
 }
 
 

@@ -15,7 +15,10 @@ PIPELINED = 16
 def request(method, path, token, body=b"", *headers):
     """The bytes of a request."""
     lines = [
-        f"{method} {path} HTTP/1.1", f"Host: {HOST}", f"Content-Length: {len(body)}", *headers,
+        f"{method} {path} HTTP/1.1",
+        f"Host: {HOST}",
+        f"Content-Length: {len(body)}",
+        *headers,
         *([f"Authorization: Bearer {token}"] if token else ()),
     ]
     return "\r\n".join([*lines, "", ""]).encode() + body

@@ -73,13 +73,22 @@ class Node:
 
     def start(self, certificates, *more):
         issuing.create_node(certificates, self.name, (), DAYS)
-        self.process = NodeProcess([
-            f"--name={self.name}", f"--data={self.folder / self.name}", "--groups=1", f"--audit={self.audit}",
-            f"--tls-ca={certificates}/ca.crt", f"--tls-cert={certificates / self.name}.crt",
-            f"--tls-key={certificates / self.name}.key", "--allow-token-only",
-            *(f"--{option}={self.address(option)}" for option in self.ports if option != "peer"),
-            *(f"--etcd={HOST}:{port}/{namespace}" for namespace, port in self.etcd_ports.items()), *more,
-        ], self.folder / f"{self.name}.log")
+        self.process = NodeProcess(
+            [
+                f"--name={self.name}",
+                f"--data={self.folder / self.name}",
+                "--groups=1",
+                f"--audit={self.audit}",
+                f"--tls-ca={certificates}/ca.crt",
+                f"--tls-cert={certificates / self.name}.crt",
+                f"--tls-key={certificates / self.name}.key",
+                "--allow-token-only",
+                *(f"--{option}={self.address(option)}" for option in self.ports if option != "peer"),
+                *(f"--etcd={HOST}:{port}/{namespace}" for namespace, port in self.etcd_ports.items()),
+                *more,
+            ],
+            self.folder / f"{self.name}.log",
+        )
         self.pid = self.process.process.pid
         return self.process
 
@@ -253,10 +262,18 @@ class InProcess(Site):
         self.home = node = Node("embedded", self.folder)
         self.nodes, node.pid, files = [node], os.getpid(), self.certificates / node.name
         issuing.create_node(self.certificates, node.name, (), DAYS)
-        self.replica = self.enter_context(quorate.blocking.Replica(quorate.ReplicaConfig(
-            name=node.name, data=self.folder / node.name, listen=node.address("listen"), groups=1,
-            tls=quorate.Tls(self.certificates / "ca.crt", f"{files}.crt", f"{files}.key"), audit=node.audit,
-        )))
+        self.replica = self.enter_context(
+            quorate.blocking.Replica(
+                quorate.ReplicaConfig(
+                    name=node.name,
+                    data=self.folder / node.name,
+                    listen=node.address("listen"),
+                    groups=1,
+                    tls=quorate.Tls(self.certificates / "ca.crt", f"{files}.crt", f"{files}.key"),
+                    audit=node.audit,
+                )
+            )
+        )
         self.replica.ready(timeout=GUARD_S)
 
     def errors(self):

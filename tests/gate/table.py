@@ -61,15 +61,23 @@ QUOTAS = ["quota-keys", "quota-watches", "quota-waits"]
 _NOT_APPLICABLE = [
     (
         "embedded",
-        ["no-token", "wrong-secret", *ENDINGS, "revoked-certificate", "namespace-rights", "audit-login",
-         "audit-call"],
+        [
+            "no-token",
+            "wrong-secret",
+            *ENDINGS,
+            "revoked-certificate",
+            "namespace-rights",
+            "audit-login",
+            "audit-call",
+        ],
         "A client in a node's process is an administrator. It shows no token and no certificate.",
     ),
     ("embedded", ["crowd", "bad-logins"], "It has no listener, so no other program can connect to it."),
     ("admin", [one for one in ENDINGS if one.endswith("-wait")], "The dashboard has no call that waits."),
     ("admin", QUOTAS, "The dashboard stores nothing in a namespace, and neither watches nor waits in one."),
     (
-        "proxy", ["audit-login"],
+        "proxy",
+        ["audit-login"],
         "The proxy has no audit log, and sends the cluster nothing for a program without its secret.",
     ),
 ]
@@ -114,12 +122,18 @@ class Cell(NamedTuple):
 def rule(*names):
     """Runs a test for each cell of these rules, which it gets as the argument ``cell``."""
     cells = [Cell(name, column) for name in names for column in COLUMNS]
-    return pytest.mark.parametrize("cell", [
-        pytest.param(
-            cell, id=cell.column if len(names) == 1 else "-".join(cell),
-            marks=() if QUICK[cell.rule] == cell.column else pytest.mark.long("gate"),
-        ) for cell in cells if cell not in NOT_APPLICABLE
-    ])
+    return pytest.mark.parametrize(
+        "cell",
+        [
+            pytest.param(
+                cell,
+                id=cell.column if len(names) == 1 else "-".join(cell),
+                marks=() if QUICK[cell.rule] == cell.column else pytest.mark.long("gate"),
+            )
+            for cell in cells
+            if cell not in NOT_APPLICABLE
+        ],
+    )
 
 
 def way_of(cell, sites, role=None, **user):

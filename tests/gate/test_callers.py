@@ -254,7 +254,8 @@ def test_deeply_nested_input_is_refused_and_harms_nobody(way):
 def test_a_quota_refuses_the_call_and_the_audit_log_says_so(cell, way):
     """It is the last test of its file, so that the nodes have had time to count."""
     namespace, use, kind = {
-        "quota-keys": (FULL, "write", "keys"), "quota-watches": (BUSY, "watch", "watches"),
+        "quota-keys": (FULL, "write", "keys"),
+        "quota-watches": (BUSY, "watch", "watches"),
         "quota-waits": (BUSY, "wait", "waiting calls"),
     }[cell.rule]
     way.name = FILLER

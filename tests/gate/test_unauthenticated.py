@@ -39,8 +39,8 @@ def dial(way):
 
 
 def assert_served_and_bounded(way, growth):
-    """The first try must succeed, from the same address as the others, with a token that is new to the node.
-    """
+    """The first try must succeed, from the same address as the others, with a token that is new to the
+    node."""
     caller = way.connect()
     assert caller.read()
     growth.settle(caller.read, rounds=10)

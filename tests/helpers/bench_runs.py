@@ -23,7 +23,11 @@ from quorate.bench.load.runs.results import (
 )
 
 MACHINE: Final = MachineInfo(
-    cpu="Made-up 3000 at 2.4 GHz", cores=2, memory_gb=24.0, system="Linux 6.18", python="3.11.7",
+    cpu="Made-up 3000 at 2.4 GHz",
+    cores=2,
+    memory_gb=24.0,
+    system="Linux 6.18",
+    python="3.11.7",
     disk="ext4 on /dev/vda, 280 µs a sync",
 )
 SUBJECTS: Final = (
@@ -38,12 +42,15 @@ SUBJECTS: Final = (
 )
 CALLERS: Final = (1, 16, 64, 256)
 WRITES: Final = {
-    "quorate": (1072, 4850, 11430, 21900), "etcd": (860, 2540, 4120, 7670),
-    "etcd-native": (1040, 5150, 10600, 14600), "zookeeper": (1110, 2310, 3050, 3650),
+    "quorate": (1072, 4850, 11430, 21900),
+    "etcd": (860, 2540, 4120, 7670),
+    "etcd-native": (1040, 5150, 10600, 14600),
+    "zookeeper": (1110, 2310, 3050, 3650),
     "nats": (1720, 8560, 16300, 19800),
 }
 READS: Final = {
-    "quorate": (2226, 11591, 27410, 52409), "etcd": (1380, 3090, 5180, 5090),
+    "quorate": (2226, 11591, 27410, 52409),
+    "etcd": (1380, 3090, 5180, 5090),
     "etcd-native": (1790, 9070, 15700, 18500),
 }
 RATES: Final = (1000.0, 2000.0, 4000.0, 8000.0)
@@ -67,8 +74,14 @@ def svg(image: str) -> str:
 
 
 def measurement(
-    subject: str, shape: Shape, repeat: int, rate: float, *, p50_ms: float | None = None,
-    extra: dict[str, float] | None = None, errors: int = 0,
+    subject: str,
+    shape: Shape,
+    repeat: int,
+    rate: float,
+    *,
+    p50_ms: float | None = None,
+    extra: dict[str, float] | None = None,
+    errors: int = 0,
 ) -> Measurement:
     """Four seconds of so many operations a second."""
     p50_us = int((p50_ms or 1000 * shape.callers / rate) * 1000)
@@ -77,15 +90,25 @@ def measurement(
     spent = {"quorate": 140.0, "etcd-native": 190.0, "zookeeper": 230.0}.get(subject, 200.0)
     is_foreign = subject == "zookeeper"
     load = Load(
-        operations=int(rate * 4), seconds=4.0, latencies=None if is_foreign else encoded, p50_ms=p50,
-        p90_ms=p90, p99_ms=p99, p999_ms=p999, longest_ms=histogram.get_max_value() / 1e3, errors=errors,
-        cpu_seconds=None if is_foreign else rate * 4 * 55e-6, peak_mb=None if is_foreign else 48.5,
+        operations=int(rate * 4),
+        seconds=4.0,
+        latencies=None if is_foreign else encoded,
+        p50_ms=p50,
+        p90_ms=p90,
+        p99_ms=p99,
+        p999_ms=p999,
+        longest_ms=histogram.get_max_value() / 1e3,
+        errors=errors,
+        cpu_seconds=None if is_foreign else rate * 4 * 55e-6,
+        peak_mb=None if is_foreign else 48.5,
         extra=extra or {},
     )
     memory = {"quorate": 62.0, "zookeeper": 310.0}.get(subject, 140.0)
     cost = Cost(
-        cpu_seconds=rate * 4 * spent / 1e6, resident_mb=[memory + node + repeat for node in range(3)],
-        written_bytes=int(rate * 4 * 620), syncs=int(rate * 4 / (1 + shape.callers / 8)),
+        cpu_seconds=rate * 4 * spent / 1e6,
+        resident_mb=[memory + node + repeat for node in range(3)],
+        written_bytes=int(rate * 4 * 620),
+        syncs=int(rate * 4 / (1 + shape.callers / 8)),
     )
     return Measurement(subject=subject, shape=shape, repeat=repeat, load=load, cost=cost)
 
@@ -100,8 +123,12 @@ def run(*, repeats: int = 3, factor: float = 1.0, seed: int = 4711) -> Run:
             reached = rate * (factor if is_changed else 1.0) * draw.uniform(0.99, 1.01)
             taken.append(measurement(subject, shape, repeat, reached, p50_ms=p50_ms, extra=extra))
     return Run(
-        began="2026-11-26T14:00:00Z", command="quorate bench run --workloads write,read -o run.json",
-        machine=MACHINE, subjects=list(SUBJECTS), measurements=taken, failed=[
+        began="2026-11-26T14:00:00Z",
+        command="quorate bench run --workloads write,read -o run.json",
+        machine=MACHINE,
+        subjects=list(SUBJECTS),
+        measurements=taken,
+        failed=[
             Failed(subject="nats", shape=Shape(workload="lock", callers=1), repeat=0, reason="it has <none>")
         ],
     )

@@ -34,8 +34,12 @@ def missing() -> str:
     for command in (["update"], ["install", "--yes", "--no-install-recommends", *PACKAGES]):
         try:
             done = subprocess.run(
-                ["apt-get", "--quiet", *command], capture_output=True, text=True, check=False,
-                timeout=INSTALL_SECONDS, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
+                ["apt-get", "--quiet", *command],
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=INSTALL_SECONDS,
+                env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
             )
         except subprocess.TimeoutExpired:
             return f"apt-get did not install {names} within {INSTALL_SECONDS} s"
@@ -78,7 +82,10 @@ class Browser:
     def show(self, width: int, height: int = 900, *, dark: bool = False) -> None:
         """Sets the size of the page and the colours that the user prefers."""
         self.command(
-            "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,
+            "Emulation.setDeviceMetricsOverride",
+            width=width,
+            height=height,
+            deviceScaleFactor=1,
             mobile=width < 600,
         )
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
@@ -136,16 +143,25 @@ def browser(folder: Path) -> Iterator[Browser]:
         options = {
             "binary": shutil.which(BROWSER),
             "args": [
-                "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu",
+                "--headless=new",
+                "--no-sandbox",
+                "--disable-dev-shm-usage",
+                "--disable-gpu",
                 "--hide-scrollbars",
-                "--disable-background-networking", "--disable-component-update", "--no-first-run",
+                "--disable-background-networking",
+                "--disable-component-update",
+                "--no-first-run",
                 f"--user-data-dir={folder / 'profile'}",
             ],
         }
-        opened = Browser(f"http://127.0.0.1:{port}", {
-            "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"},
-            "acceptInsecureCerts": True,  # Clusters of tests have their own CA.
-        })
+        opened = Browser(
+            f"http://127.0.0.1:{port}",
+            {
+                "goog:chromeOptions": options,
+                "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"},
+                "acceptInsecureCerts": True,  # Clusters of tests have their own CA.
+            },
+        )
         try:
             yield opened
         finally:

@@ -1,5 +1,5 @@
-"""Engines whose cluster grows and shrinks: the test admits nodes and changes placements as a balancer would.
-"""
+"""Engines whose cluster grows and shrinks: the test admits nodes and changes placements as a balancer
+would."""
 
 from __future__ import annotations
 
@@ -83,9 +83,7 @@ class Growing(Engines):
 
     def join(self, number: int, state: int = NodeState.ACTIVE) -> None:
         """Admits a new node, and starts it with an empty disk."""
-        record = admit_record(
-            f"n{number}", f"c{number}:1", f"p{number}:1", bytes([number]) * 16, state
-        )
+        record = admit_record(f"n{number}", f"c{number}:1", f"p{number}:1", bytes([number]) * 16, state)
         node, replica = unpack(self.log(record))
         assert node == number
         nodes = {placed.replica: placed.node for placed in self.state.placements[SYSTEM_GROUP]}

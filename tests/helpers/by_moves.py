@@ -119,7 +119,8 @@ class Stage(Engines):
     def are_settled(self) -> bool:
         """Whether no node knows of an unfinished move."""
         return all(
-            engine.cluster is not None and not engine.cluster.moves
+            engine.cluster is not None
+            and not engine.cluster.moves
             and not any(driver.applier.slots.frozen for driver in engine.groups.values())
             for engine in self.up.values()
         )
@@ -127,7 +128,9 @@ class Stage(Engines):
     def owners(self, slot: int) -> set[GroupId]:
         """The groups whose leader serves the slot."""
         return {
-            group for engine in self.up.values() for group, driver in engine.groups.items()
+            group
+            for engine in self.up.values()
+            for group, driver in engine.groups.items()
             if driver.leads and any(driver.applier.owns(slot, epoch) for epoch in range(1, 100))
         }
 
@@ -137,8 +140,10 @@ class Stage(Engines):
             found: set[tuple[int, int]] = set()
             for _ in range(100):
                 found = {
-                    (self.disks[node].live.applied[group][0],
-                     self.disks[node].live.state(group, engine.groups[group].epoch).sum)
+                    (
+                        self.disks[node].live.applied[group][0],
+                        self.disks[node].live.state(group, engine.groups[group].epoch).sum,
+                    )
                     for node, engine in self.up.items()
                 }
                 if len(found) == 1:
@@ -187,12 +192,12 @@ class Caller:
         """Sends a command, and returns its number."""
         return self._send(self.primitive, self.type, op, list(args), body)
 
-    def _send(
-        self, primitive: PrimitiveId, type: int, op: int, args: list[object], body: bytes = b""
-    ) -> int:
+    def _send(self, primitive: PrimitiveId, type: int, op: int, args: list[object], body: bytes = b"") -> int:
         self.sequence += 1
         self._commands[self.sequence] = (
-            self.stage.clock.now_ms, self.done, (primitive, 0, type, op, (), args, body),
+            self.stage.clock.now_ms,
+            self.done,
+            (primitive, 0, type, op, (), args, body),
         )
         self._try(self.sequence)
         return self.sequence
@@ -241,8 +246,16 @@ class Caller:
         for _ in range(100):
             shard_map = self.stage.state.shard_map
             query = Query(
-                self.slot, shard_map.epoch(self.slot), self.primitive, 0, self.type, op, Read.LINEARIZABLE, 0,
-                list(args), b"",
+                self.slot,
+                shard_map.epoch(self.slot),
+                self.primitive,
+                0,
+                self.type,
+                op,
+                Read.LINEARIZABLE,
+                0,
+                list(args),
+                b"",
             )
             answer = self.stage.ask(shard_map.group(self.slot), encode_query(query))
             if answer.code not in _AGAIN:

@@ -20,8 +20,13 @@ from quorate.shards.replica.system.placement import InitialCluster
 GROUP = GroupId(1)
 NODES = (1, 2, 3)
 SETTINGS = EngineSettings(
-    flush_interval_ms=20, log_cut_interval_ms=20, log_tail_entries=3, snapshot_part_bytes=20_000,
-    snapshot_window_bytes=60_000, snapshot_bytes_a_second=1 << 30, snapshot_silence_ms=2000,
+    flush_interval_ms=20,
+    log_cut_interval_ms=20,
+    log_tail_entries=3,
+    snapshot_part_bytes=20_000,
+    snapshot_window_bytes=60_000,
+    snapshot_bytes_a_second=1 << 30,
+    snapshot_silence_ms=2000,
     raft=Config(tail_bytes_max=1, quiesces=True),
 )
 
@@ -70,8 +75,12 @@ class Engines:
         node = NodeId(number)
         self._boots += 1
         engine = Engine(
-            node=node, boot_id=bytes([self._boots]) * 16, store=SimStore(self.disks[node]), clock=self.clock,
-            random=Random(self._boots), settings=self.settings_of(node),
+            node=node,
+            boot_id=bytes([self._boots]) * 16,
+            store=SimStore(self.disks[node]),
+            clock=self.clock,
+            random=Random(self._boots),
+            settings=self.settings_of(node),
         )
         engine.start()
         self.enter(engine)
@@ -176,8 +185,10 @@ class Engines:
     def sums(self) -> dict[NodeId, tuple[int, int]]:
         """The written applied index of each running replica, and the hash of its rows."""
         return {
-            node: (self.disks[node].live.applied[GROUP][0],
-                   self.disks[node].live.state(GROUP, engine.groups[GROUP].epoch).sum)
+            node: (
+                self.disks[node].live.applied[GROUP][0],
+                self.disks[node].live.state(GROUP, engine.groups[GROUP].epoch).sum,
+            )
             for node, engine in self.up.items()
         }
 

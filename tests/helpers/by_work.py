@@ -66,8 +66,12 @@ class SlowNodes:
         for node in nodes:
             self._boots += 1
             engine = Engine(
-                node=node, boot_id=bytes([self._boots]) * 16, store=SimStore(self._disks[node]),
-                clock=self.clock, random=Random(self._boots), settings=EngineSettings(),
+                node=node,
+                boot_id=bytes([self._boots]) * 16,
+                store=SimStore(self._disks[node]),
+                clock=self.clock,
+                random=Random(self._boots),
+                settings=EngineSettings(),
             )
             engine.start()
             engine.form(self._founding)
@@ -143,9 +147,7 @@ class SlowNodes:
             if other in self.up:
                 there = self.up[other]
                 count = len(kinds[other])
-                self._arrives(
-                    took_ms + NETWORK_MS, other, there.peer_sections, node, payload, messages=count
-                )
+                self._arrives(took_ms + NETWORK_MS, other, there.peer_sections, node, payload, messages=count)
         if effects.sync_round is not None:
             self._disks[node].sync(self._disks[node].written)
             self._arrives(took_ms + SYNC_MS, node, self.up[node].sync_done, effects.sync_round)

@@ -31,11 +31,27 @@ class Computers:
         founders = ",".join(f"n{one}={self.address(one, 100)}" for one in range(1, self.founders + 1))
         entry = ("--join", self.address(1, 100)) if joins else ("--cluster", founders)
         name = f"n{number}"
-        self.running[number] = NodeProcess([
-            "--name", name, "--data", str(self.folder / name), "--listen", self.address(number),
-            "--peer", self.address(number, 100), *entry, "--groups", "6", "--processes", str(processes),
-            *(["--health", self.address(4)] if number == 1 else []), *flags,
-        ], self.folder / f"n{number}.log", log_level="info")
+        self.running[number] = NodeProcess(
+            [
+                "--name",
+                name,
+                "--data",
+                str(self.folder / name),
+                "--listen",
+                self.address(number),
+                "--peer",
+                self.address(number, 100),
+                *entry,
+                "--groups",
+                "6",
+                "--processes",
+                str(processes),
+                *(["--health", self.address(4)] if number == 1 else []),
+                *flags,
+            ],
+            self.folder / f"n{number}.log",
+            log_level="info",
+        )
         return self.running[number]
 
     def pids(self, number):
@@ -64,6 +80,7 @@ class Computers:
 
     def wait_for(self, replicas):
         """Waits until the nodes have so many replicas, by name, and all of them have caught up."""
+
         def found():
             done = self.run("member", "ls", "-w", "json")
             return done.returncode or {one["name"]: one["replicas"] for one in json.loads(done.stdout)}

@@ -83,9 +83,21 @@ class Dev:
         self.port = free_port(nodes) if port is None else port
         self.nodes = nodes
         self.process = subprocess.Popen(
-            [*COMMAND, "dev", "--nodes", str(nodes), "--groups", str(groups), "--port", str(self.port),
-             *arguments],
-            stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(),
+            [
+                *COMMAND,
+                "dev",
+                "--nodes",
+                str(nodes),
+                "--groups",
+                str(groups),
+                "--port",
+                str(self.port),
+                *arguments,
+            ],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(),
             start_new_session=True,
         )
         self._lines: queue.Queue[str | None] = queue.Queue()
@@ -174,14 +186,22 @@ def program(text: str) -> list[str]:
 
 
 def quorate(
-    *arguments: str, url: str | None = None, timeout: float = GUARD_S, stdin: str | None = None,
+    *arguments: str,
+    url: str | None = None,
+    timeout: float = GUARD_S,
+    stdin: str | None = None,
     code: Path = CODE,
 ) -> subprocess.CompletedProcess[str]:
     """Runs the command line in its own process, with the packages in the directory ``code``."""
     where = {} if url is None else {"QUORATE_URL": url}
     command = loaded_command() if code == CODE else COMMAND
     return subprocess.run(
-        [*command, *arguments], capture_output=True, text=True, timeout=timeout, check=False, input=stdin,
+        [*command, *arguments],
+        capture_output=True,
+        text=True,
+        timeout=timeout,
+        check=False,
+        input=stdin,
         env=environment(PYTHONPATH=str(code), **where),
     )
 

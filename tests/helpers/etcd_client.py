@@ -10,13 +10,22 @@ from quorate.bench.verify.etcd_api.requests import fields_of
 from quorate.shards.frontends.etcd.wire.messages import Fields, encode
 
 PATHS = {
-    "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",
-    "Txn": "etcdserverpb.KV", "LeaseGrant": "etcdserverpb.Lease", "LeaseRevoke": "etcdserverpb.Lease",
-    "Status": "etcdserverpb.Maintenance", "MemberList": "etcdserverpb.Cluster",
-    "Alarm": "etcdserverpb.Maintenance", "LeaseKeepAlive": "etcdserverpb.Lease",
+    "Put": "etcdserverpb.KV",
+    "Range": "etcdserverpb.KV",
+    "DeleteRange": "etcdserverpb.KV",
+    "Txn": "etcdserverpb.KV",
+    "LeaseGrant": "etcdserverpb.Lease",
+    "LeaseRevoke": "etcdserverpb.Lease",
+    "Status": "etcdserverpb.Maintenance",
+    "MemberList": "etcdserverpb.Cluster",
+    "Alarm": "etcdserverpb.Maintenance",
+    "LeaseKeepAlive": "etcdserverpb.Lease",
     "Watch": "etcdserverpb.Watch",
-    "Authenticate": "etcdserverpb.Auth", "Lock": "v3lockpb.Lock", "Unlock": "v3lockpb.Lock",
-    "Campaign": "v3electionpb.Election", "Proclaim": "v3electionpb.Election",
+    "Authenticate": "etcdserverpb.Auth",
+    "Lock": "v3lockpb.Lock",
+    "Unlock": "v3lockpb.Lock",
+    "Campaign": "v3electionpb.Election",
+    "Proclaim": "v3electionpb.Election",
 }
 """The services of the methods."""
 

@@ -182,10 +182,16 @@ async def _poll(poller: SystemPoller) -> None:
 
 @asynccontextmanager
 async def serving(
-    *, polled: bool = False, unary: Mapping[bytes, Unary] | None = None,
-    streaming: Mapping[bytes, Streaming] | None = None, directly: Mapping[bytes, Direct] | None = None,
-    credentials: Credentials | None = None, limits: ClientLimits | None = None,
-    greeting_s: float = GREETING_S, gate: Gate | None = None, **settings: Any,
+    *,
+    polled: bool = False,
+    unary: Mapping[bytes, Unary] | None = None,
+    streaming: Mapping[bytes, Streaming] | None = None,
+    directly: Mapping[bytes, Direct] | None = None,
+    credentials: Credentials | None = None,
+    limits: ClientLimits | None = None,
+    greeting_s: float = GREETING_S,
+    gate: Gate | None = None,
+    **settings: Any,
 ) -> AsyncIterator[Stage]:
     """A port with the methods of :class:`Service`, or with the given ones."""
     settings.setdefault("unread_s", 2 * GUARD_S)
@@ -193,12 +199,21 @@ async def serving(
     poller = SystemPoller() if polled else None
     unary = unary or {b"/test/echo": service.echo, b"/test/wait": service.wait}
     streaming = streaming or {
-        b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd,
+        b"/test/chat": service.chat,
+        b"/test/pour": service.pour,
+        b"/test/crowd": service.crowd,
     }
     door = Door(gate or Gate(credentials=credentials), "the port", limits or ClientLimits(10_000), greeting_s)
     port = Port(
-        ETCD, door, unary, streaming, direct=directly or {b"/test/direct": direct}, http=page, poller=poller,
-        plain=JsonCalls(unary, streaming).begin, **settings,
+        ETCD,
+        door,
+        unary,
+        streaming,
+        direct=directly or {b"/test/direct": direct},
+        http=page,
+        poller=poller,
+        plain=JsonCalls(unary, streaming).begin,
+        **settings,
     )
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     number = listeners[0].socket.getsockname()[1]

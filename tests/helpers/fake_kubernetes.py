@@ -128,7 +128,9 @@ class FakeKubernetes:
     """The server, with its objects in the open."""
 
     def __init__(
-        self, definitions: Sequence[Object] = (), rules: Sequence[Object] | None = None,
+        self,
+        definitions: Sequence[Object] = (),
+        rules: Sequence[Object] | None = None,
         cluster_rules: Sequence[Object] = (),
     ) -> None:
         """``definitions``: of custom resources. ``rules``: rights of the callers in the namespace "default";
@@ -210,7 +212,13 @@ class FakeKubernetes:
     # --- Requests -------------------------------------------------------------------------------------------
 
     def handle(
-        self, method: str, path: str, query: Mapping[str, str], body: Object | None, media: str, *,
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str],
+        body: Object | None,
+        media: str,
+        *,
         checked: bool = True,
     ) -> Object:
         where = Where.of(path)
@@ -249,7 +257,8 @@ class FakeKubernetes:
 
     def _list(self, where: Where, query: Mapping[str, str]) -> Object:
         items = [
-            copy.deepcopy(found) for (collection, _), found in sorted(self.objects.items())
+            copy.deepcopy(found)
+            for (collection, _), found in sorted(self.objects.items())
             if where.holds(collection) and self._selected(found, query)
         ]
         return {"kind": "List", "metadata": {"resourceVersion": str(self.version)}, "items": items}
@@ -258,8 +267,10 @@ class FakeKubernetes:
     def _selected(found: Object, query: Mapping[str, str]) -> bool:
         wanted = [part.split("=") for part in query.get("labelSelector", "").split(",") if part]
         labels = found["metadata"].get("labels", {})
-        return all(labels.get(name) == value if value else name in labels
-                   for name, value in ((*one, "")[:2] for one in wanted))
+        return all(
+            labels.get(name) == value if value else name in labels
+            for name, value in ((*one, "")[:2] for one in wanted)
+        )
 
     def _store(self, where: Where, key: tuple[Any, str], old: Object | None, body: Object) -> Object:
         new = copy.deepcopy(body)
@@ -279,8 +290,11 @@ class FakeKubernetes:
         metadata = new["metadata"]
         metadata |= {"name": key[1], "namespace": where.namespace}
         if old is None:
-            metadata |= {"uid": str(uuid.uuid4()), "generation": 1,
-                         "creationTimestamp": "2026-01-01T00:00:00Z"}
+            metadata |= {
+                "uid": str(uuid.uuid4()),
+                "generation": 1,
+                "creationTimestamp": "2026-01-01T00:00:00Z",
+            }
         elif new == old:
             return copy.deepcopy(old)
         elif new.get("spec") != old.get("spec"):
@@ -326,7 +340,9 @@ class FakeKubernetes:
         for rule in (*self.cluster_rules, *(self.rules if where.namespace == "default" else ())):
             names = rule.get("resourceNames")
             if (
-                where.group in rule["apiGroups"] and resource in rule["resources"] and verb in rule["verbs"]
+                where.group in rule["apiGroups"]
+                and resource in rule["resources"]
+                and verb in rule["verbs"]
                 and (names is None or where.name in names)
             ):
                 return
@@ -346,8 +362,11 @@ class FakeKubernetes:
                     expired = {"kind": "Status", "code": 410, "reason": "Expired", "message": "too old"}
                     send({"type": "ERROR", "object": expired})
                     return
-                found = [(type_, new) for version, collection, type_, new in self.events
-                         if version > seen and where.holds(collection) and self._selected(new, query)]
+                found = [
+                    (type_, new)
+                    for version, collection, type_, new in self.events
+                    if version > seen and where.holds(collection) and self._selected(new, query)
+                ]
                 seen = max(seen, self.version)
                 if not found:
                     bookmark = {"metadata": {"resourceVersion": str(seen)}}

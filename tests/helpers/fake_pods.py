@@ -71,16 +71,31 @@ class Pods:
 
     def command(self, action: str, ordinal: int) -> list[str]:
         return [
-            *COMMAND, "kubernetes", action, "--hosts", self.hosts, "--pod", f"{self.name}-{ordinal}",
-            "--server", self.api.url, "--namespace", NAMESPACE, "--config", str(self._config(ordinal)),
+            *COMMAND,
+            "kubernetes",
+            action,
+            "--hosts",
+            self.hosts,
+            "--pod",
+            f"{self.name}-{ordinal}",
+            "--server",
+            self.api.url,
+            "--namespace",
+            NAMESPACE,
+            "--config",
+            str(self._config(ordinal)),
         ]
 
     def _config(self, ordinal: int) -> Path:
         file = self.folder / f"{ordinal}.toml"
         host = self.host(ordinal)
         lines = [
-            f'listen = "{host}:7400"', f'peer = "{host}:7500"', f'health = "{host}:7700"', "groups = 2",
-            'log-level = "warning"', f"processes = {self.processes}",
+            f'listen = "{host}:7400"',
+            f'peer = "{host}:7500"',
+            f'health = "{host}:7700"',
+            "groups = 2",
+            'log-level = "warning"',
+            f"processes = {self.processes}",
         ]
         if self.certificates is not None:
             lines += [f'tls-{name} = "{self.certificates / one}"' for name, one in CERTIFICATES.items()]
@@ -152,9 +167,18 @@ class Pods:
     def _start(self, ordinal: int) -> None:
         with self._lock, (self.folder / f"{ordinal}.log").open("ab") as log:
             self.running[ordinal] = subprocess.Popen(
-                [*self.command("node", ordinal), "--data", str(self.volume(ordinal)),
-                 "--founders", str(self.founders), *self.options],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment(),
+                [
+                    *self.command("node", ordinal),
+                    "--data",
+                    str(self.volume(ordinal)),
+                    "--founders",
+                    str(self.founders),
+                    *self.options,
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                env=environment(),
             )
 
     def _stop(self, ordinal: int) -> None:
@@ -162,7 +186,10 @@ class Pods:
         process = self.running[ordinal]
         with (self.folder / f"{ordinal}.log").open("ab") as log:
             leaving = subprocess.Popen(
-                self.command("leave", ordinal), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                self.command("leave", ordinal),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
                 env=environment(),
             )
             deadline = time.monotonic() + self.grace_s
@@ -178,8 +205,10 @@ class Pods:
         """The status of the stateful set."""
         ready = sum(self.is_ready(ordinal) for ordinal in list(self.running) if ordinal not in self.leaving)
         status = {
-            "observedGeneration": found["metadata"]["generation"], "replicas": len(self.running),
-            "readyReplicas": ready, "updatedReplicas": len(self.running),
+            "observedGeneration": found["metadata"]["generation"],
+            "replicas": len(self.running),
+            "readyReplicas": ready,
+            "updatedReplicas": len(self.running),
         }
         if found.get("status") != status:
             self.api.set_status(path("statefulsets", self.name), status)

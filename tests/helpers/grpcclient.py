@@ -71,8 +71,13 @@ class GrpcClient:
         """Begins a call, and returns its number."""
         stream = self.http.get_next_available_stream_id()
         headers = [
-            (b":method", b"POST"), (b":scheme", b"http"), (b":path", path.encode()), (b":authority", b"test"),
-            (b"content-type", b"application/grpc"), (b"te", b"trailers"), *(more or []),
+            (b":method", b"POST"),
+            (b":scheme", b"http"),
+            (b":path", path.encode()),
+            (b":authority", b"test"),
+            (b"content-type", b"application/grpc"),
+            (b"te", b"trailers"),
+            *(more or []),
         ]
         self.http.send_headers(stream, headers, end_stream=is_end)
         self.replies[stream] = Reply()

@@ -79,10 +79,22 @@ class Computer:
         # Without systemd outside, there is nobody to register with.
         alone = [] if Path("/run/systemd/system").is_dir() else ["--register=no", "--keep-unit"]
         self.process: Final = subprocess.Popen(
-            ["systemd-nspawn", "--quiet", f"--directory={debian}", "--volatile=overlay", "--boot", *alone,
-             "--machine=quorate-test", "--private-network", "--link-journal=no", "--console=pipe",
-             f"--bind-ro={ROOT}:/repository", f"--bind-ro={wheels}:/wheels"],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+            [
+                "systemd-nspawn",
+                "--quiet",
+                f"--directory={debian}",
+                "--volatile=overlay",
+                "--boot",
+                *alone,
+                "--machine=quorate-test",
+                "--private-network",
+                "--link-journal=no",
+                "--console=pipe",
+                f"--bind-ro={ROOT}:/repository",
+                f"--bind-ro={wheels}:/wheels",
+            ],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
             env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
         )
         self._first = ""
@@ -99,8 +111,12 @@ class Computer:
         and its errors are not shown."""
         done = subprocess.run(
             ["nsenter", f"--target={self._first}", "--all", "env", "-i", *ENVIRONMENT, *command],
-            input=text, stdout=subprocess.PIPE, stderr=None if check else subprocess.DEVNULL, text=True,
-            timeout=300, check=check,
+            input=text,
+            stdout=subprocess.PIPE,
+            stderr=None if check else subprocess.DEVNULL,
+            text=True,
+            timeout=300,
+            check=check,
         )
         return done.stdout.strip()
 

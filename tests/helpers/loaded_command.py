@@ -33,8 +33,11 @@ def start(environment: Mapping[str, str]) -> list[str]:
     quorate``."""
     name = f"quorate-command-{secrets.token_hex(8)}"
     process = subprocess.Popen(
-        [sys.executable, "-P", __file__, name], env=environment, stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE, process_group=0,
+        [sys.executable, "-P", __file__, name],
+        env=environment,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        process_group=0,
     )
     assert process.stdout is not None
     assert process.stdout.readline() == b"ready\n"

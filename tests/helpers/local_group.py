@@ -153,8 +153,13 @@ class Group:
     """
 
     def __init__(
-        self, types: Mapping[int, Machine] | None = None, *, slots: Iterable[int] = range(SLOTS_HERE),
-        limits: ApplierLimits = LIMITS, rows: MemoryRows | None = None, flush_every: int = 7,
+        self,
+        types: Mapping[int, Machine] | None = None,
+        *,
+        slots: Iterable[int] = range(SLOTS_HERE),
+        limits: ApplierLimits = LIMITS,
+        rows: MemoryRows | None = None,
+        flush_every: int = 7,
     ) -> None:
         self.machines = machines() if types is None else types
         self.limits = limits
@@ -221,9 +226,20 @@ class Group:
         return Client(session_id, answer.revision, count)
 
     def record(
-        self, who: Client, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"",
-        *, type: int, partition: int = 0, slot: int = SLOT, epoch: int = EPOCH, sequence: int | None = None,
-        acknowledged: int | None = None, exceptions: tuple[int, ...] = (),
+        self,
+        who: Client,
+        primitive: PrimitiveId,
+        op: int,
+        args: list[Any] | None = None,
+        body: bytes = b"",
+        *,
+        type: int,
+        partition: int = 0,
+        slot: int = SLOT,
+        epoch: int = EPOCH,
+        sequence: int | None = None,
+        acknowledged: int | None = None,
+        exceptions: tuple[int, ...] = (),
     ) -> bytes:
         """A command's bytes, under the client's next number unless one is given. Unless said otherwise it
         acknowledges everything before."""
@@ -231,20 +247,44 @@ class Group:
             sequence = who.last[slot] = who.last.get(slot, 0) + 1
         if acknowledged is None:
             acknowledged = max(sequence - 1, 0)
-        return encode_command(Command(
-            who.id, who.number, SlotId(slot), epoch, sequence, acknowledged, primitive, partition, type, op,
-            exceptions, args or [], body,
-        ))
+        return encode_command(
+            Command(
+                who.id,
+                who.number,
+                SlotId(slot),
+                epoch,
+                sequence,
+                acknowledged,
+                primitive,
+                partition,
+                type,
+                op,
+                exceptions,
+                args or [],
+                body,
+            )
+        )
 
     def command(
-        self, who: Client, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"",
+        self,
+        who: Client,
+        primitive: PrimitiveId,
+        op: int,
+        args: list[Any] | None = None,
+        body: bytes = b"",
         **rest: Any,
     ) -> Answer | None:
         """Applies a command; None if it waits."""
         return self.one(self.record(who, primitive, op, args, body, **rest))
 
     def create(
-        self, who: Client, name: str, type: int, *, partitions: int = 0, config: bytes | None = None,
+        self,
+        who: Client,
+        name: str,
+        type: int,
+        *,
+        partitions: int = 0,
+        config: bytes | None = None,
         slot: int = SLOT,
     ) -> PrimitiveId:
         """Creates a primitive, or finds it. Its partitions are opened in the same slot."""
@@ -259,7 +299,13 @@ class Group:
         return primitive
 
     def open(
-        self, primitive: PrimitiveId, type: int, partition: int = 0, *, config: bytes = b"", slot: int = SLOT,
+        self,
+        primitive: PrimitiveId,
+        type: int,
+        partition: int = 0,
+        *,
+        config: bytes = b"",
+        slot: int = SLOT,
         asked: int | None = None,
     ) -> Answer:
         """Opens a partition."""
@@ -319,8 +365,16 @@ class Group:
         self.advance(HISTORY_AGE_MS + AGE_SLACK_MS)
 
     def query(
-        self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int, args: list[Any],
-        body: bytes = b"", *, epoch: int | None = None,
+        self,
+        slot: int,
+        primitive: PrimitiveId,
+        partition: int,
+        type: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        epoch: int | None = None,
     ) -> Answer:
         """Answers a linearizable query."""
         if epoch is None:
@@ -329,8 +383,16 @@ class Group:
         return decode_answer(self.applier.query(query, self.now_ms))
 
     def ask(
-        self, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"", *, type: int,
-        partition: int = 0, slot: int = SLOT, epoch: int | None = None,
+        self,
+        primitive: PrimitiveId,
+        op: int,
+        args: list[Any] | None = None,
+        body: bytes = b"",
+        *,
+        type: int,
+        partition: int = 0,
+        slot: int = SLOT,
+        epoch: int | None = None,
     ) -> Answer:
         """Answers a query to a primitive of a small group."""
         return self.query(slot, primitive, partition, type, op, args or [], body, epoch=epoch)
@@ -353,7 +415,10 @@ class Group:
 
 
 def small_group(
-    types: Mapping[int, Machine], *, slots: Iterable[int] = (SLOT,), limits: ApplierLimits = LIMITS,
+    types: Mapping[int, Machine],
+    *,
+    slots: Iterable[int] = (SLOT,),
+    limits: ApplierLimits = LIMITS,
     rows: MemoryRows | None = None,
 ) -> Group:
     """A group with one slot and these types, which writes its tables only by :meth:`Group.flush`."""
@@ -390,14 +455,29 @@ class Session(Client):
             self.answered(slot, sequence, Answer(Code.SESSION_LOST, Revision(0), b""))
 
     def send(
-        self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int, args: list[Any],
-        body: bytes = b"", *, keep: bool = False,
+        self,
+        slot: int,
+        primitive: PrimitiveId,
+        partition: int,
+        type: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        keep: bool = False,
     ) -> int:
         """Applies a command; returns its number. Its answer is in ``answers``, unless it is late. ``keep``:
         it is not acknowledged before :meth:`take`."""
         kept = self.kept.setdefault(slot, set())
         record = self.group.record(
-            self, primitive, op, args, body, type=type, partition=partition, slot=slot,
+            self,
+            primitive,
+            op,
+            args,
+            body,
+            type=type,
+            partition=partition,
+            slot=slot,
             exceptions=tuple(sorted(kept)),
         )
         sequence = self.last[slot]
@@ -409,20 +489,51 @@ class Session(Client):
         return sequence
 
     def batch(
-        self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int,
-        commands: Sequence[tuple[list[Any], bytes]], sequence: int, acknowledged: int,
-        exceptions: tuple[int, ...] = (), *, epoch: int = EPOCH,
+        self,
+        slot: int,
+        primitive: PrimitiveId,
+        partition: int,
+        type: int,
+        op: int,
+        commands: Sequence[tuple[list[Any], bytes]],
+        sequence: int,
+        acknowledged: int,
+        exceptions: tuple[int, ...] = (),
+        *,
+        epoch: int = EPOCH,
     ) -> bytes:
         """The record of commands, each with arguments and body, of which the first has that number."""
-        return encode_batch(CommandBatch(
-            self.id, self.number, SlotId(slot), epoch, sequence, acknowledged, primitive, partition, type, op,
-            exceptions, [args for args, _ in commands], [body for _, body in commands],
-        ))
+        return encode_batch(
+            CommandBatch(
+                self.id,
+                self.number,
+                SlotId(slot),
+                epoch,
+                sequence,
+                acknowledged,
+                primitive,
+                partition,
+                type,
+                op,
+                exceptions,
+                [args for args, _ in commands],
+                [body for _, body in commands],
+            )
+        )
 
     def send_batch(
-        self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int,
-        commands: Sequence[tuple[list[Any], bytes]], *, sequence: int | None = None,
-        acknowledged: int | None = None, exceptions: tuple[int, ...] = (), epoch: int = EPOCH,
+        self,
+        slot: int,
+        primitive: PrimitiveId,
+        partition: int,
+        type: int,
+        op: int,
+        commands: Sequence[tuple[list[Any], bytes]],
+        *,
+        sequence: int | None = None,
+        acknowledged: int | None = None,
+        exceptions: tuple[int, ...] = (),
+        epoch: int = EPOCH,
     ) -> list[Answer]:
         """Applies commands in one record, with the next numbers, or again from ``sequence`` on; everything
         before is acknowledged unless said otherwise. Their answers, or the one that refuses them all."""
@@ -430,8 +541,16 @@ class Session(Client):
             sequence = self.last.get(slot, 0) + 1
             self.last[slot] = sequence + len(commands) - 1
         record = self.batch(
-            slot, primitive, partition, type, op, commands, sequence,
-            sequence - 1 if acknowledged is None else acknowledged, exceptions, epoch=epoch,
+            slot,
+            primitive,
+            partition,
+            type,
+            op,
+            commands,
+            sequence,
+            sequence - 1 if acknowledged is None else acknowledged,
+            exceptions,
+            epoch=epoch,
         )
         (answer,) = self.group.apply(record)
         assert answer is not None

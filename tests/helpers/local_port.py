@@ -159,8 +159,16 @@ class LocalPort:
     # -- the port --------------------------------------------------------------------------------------------
 
     async def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        deferred: bool = False,
+        carry_on: bool = False,
     ) -> Answer:
         if self.gathering.step is not None:
             return await self.gathering.step.command(ref, op, args, body, deferred)
@@ -201,8 +209,15 @@ class LocalPort:
         return self._judge(call.answer)
 
     async def query(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, read: ReadLevel | None = None,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        read: ReadLevel | None = None,
     ) -> Answer | None:
         if self.gathering.step is not None:
             return await self.gathering.step.query(ref, op, args, body)
@@ -216,14 +231,26 @@ class LocalPort:
         return self._judge(self.group.query(slot, primitive, at, ref.type, op, args, body))
 
     def watch(
-        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
-        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        self,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> WatchPort:
         return LocalWatch(
-            self.group, ref, lambda: self._resolve(ref, create=False),
-            lambda: self._partition(ref, key, None), after=after, key=key, prefix=prefix,
-            previous=previous, progress=progress,
+            self.group,
+            ref,
+            lambda: self._resolve(ref, create=False),
+            lambda: self._partition(ref, key, None),
+            after=after,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
         )
 
     async def position(self, ref: Reference) -> Position | None:
@@ -327,9 +354,7 @@ class LocalPort:
         )
         call.slot, call.sequence = slot, session.last.get(slot, 0) + 1
         session.waits[slot, call.sequence] = call.arrived.set
-        session.send(
-            slot, primitive, partition, call.ref.type, call.op, call.args, call.body, keep=deferred
-        )
+        session.send(slot, primitive, partition, call.ref.type, call.op, call.args, call.body, keep=deferred)
 
     def _call_off(self, call: Call, deferred: bool) -> None:
         if call.session is None:

@@ -23,8 +23,17 @@ class LocalWatch:
     """See ``quorate.primitives.handles.watch.WatchPort``."""
 
     def __init__(
-        self, group: Group, ref: Reference, resolve: Callable[[], bool], partition: Callable[[], int], *,
-        after: Position | None, key: bytes | None, prefix: bytes | None, previous: bool, progress: bool,
+        self,
+        group: Group,
+        ref: Reference,
+        resolve: Callable[[], bool],
+        partition: Callable[[], int],
+        *,
+        after: Position | None,
+        key: bytes | None,
+        prefix: bytes | None,
+        previous: bool,
+        progress: bool,
     ) -> None:
         self.group = group
         self.ref = ref

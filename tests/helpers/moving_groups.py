@@ -352,10 +352,23 @@ class World:
             (numbering.session_id, numbering.number, self.epochs[slot], ids[1], "moving"),
         ):
             resolved = [getattr(arg, side) if isinstance(arg, Seen) else arg for arg in args]
-            record = encode_command(Command(
-                session_id, number, SlotId(slot), epoch, sequence, acknowledged, primitive, 0, type, op,
-                exceptions, resolved, body,
-            ))
+            record = encode_command(
+                Command(
+                    session_id,
+                    number,
+                    SlotId(slot),
+                    epoch,
+                    sequence,
+                    acknowledged,
+                    primitive,
+                    0,
+                    type,
+                    op,
+                    exceptions,
+                    resolved,
+                    body,
+                )
+            )
             applied = self.apply_still(slot, record) if side == "still" else self.apply(at, record)
             answers.append(applied.answers[0])
         self._note(numbering)
@@ -392,14 +405,26 @@ class World:
             numbering.sent.pop(numbering.sequence - 4, None)
         answers = []
         for session_id, number, epoch, side in (
-            (*numbering.still, 1, 0), (numbering.session_id, numbering.number, self.epochs[slot], 1),
+            (*numbering.still, 1, 0),
+            (numbering.session_id, numbering.number, self.epochs[slot], 1),
         ):
-            record = encode_batch(CommandBatch(
-                session_id, number, SlotId(slot), epoch, first, max(0, first - 4),
-                self.primitives[slot, type][side], 0, type, op, tuple(sorted(numbering.waiting)),
-                [args for args, _ in commands],
-                [body for _, body in commands],
-            ))
+            record = encode_batch(
+                CommandBatch(
+                    session_id,
+                    number,
+                    SlotId(slot),
+                    epoch,
+                    first,
+                    max(0, first - 4),
+                    self.primitives[slot, type][side],
+                    0,
+                    type,
+                    op,
+                    tuple(sorted(numbering.waiting)),
+                    [args for args, _ in commands],
+                    [body for _, body in commands],
+                )
+            )
             applied = self.apply(self.owner[slot], record) if side else self.apply_still(slot, record)
             assert applied.answers[0] is not None
             answers.append(answers_of(applied.answers[0]))
@@ -421,7 +446,8 @@ class World:
         ids = self.primitives[slot, type]
         answers = []
         for group, epoch, primitive in (
-            (self.still[slot], 1, ids[0]), (self.groups[self.owner[slot]], self.epochs[slot], ids[1])
+            (self.still[slot], 1, ids[0]),
+            (self.groups[self.owner[slot]], self.epochs[slot], ids[1]),
         ):
             asked = Query(SlotId(slot), epoch, primitive, 0, type, op, 0, 0, args, body)
             answer = decode_answer(group.applier.query(asked))
@@ -575,6 +601,7 @@ class World:
 def _shapes(state: dict[bytes, bytes], slot: int) -> list[tuple[bytes, int, int]]:
     """Table and sizes of each row of the machines in a slot."""
     return sorted(
-        (key[12:15], len(key), len(row)) for key, row in state.items()
+        (key[12:15], len(key), len(row))
+        for key, row in state.items()
         if key[:2] == slot.to_bytes(2, "big") and key[2:12] != HOST_ID.to_bytes()
     )

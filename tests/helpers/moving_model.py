@@ -95,9 +95,7 @@ class MovingCluster(ModelCluster):
 
     def __init__(self, nodes: int = 3, groups: int = 3, cells: int = 12) -> None:
         super().__init__(nodes, groups)
-        self.moving = {
-            group: MovingGroup(group, old.nodes, old.leader) for group, old in self.groups.items()
-        }
+        self.moving = {group: MovingGroup(group, old.nodes, old.leader) for group, old in self.groups.items()}
         self.groups = dict(self.moving)
         self.cells: list[Cell] = []
         self.cell_of: dict[int, Cell] = {}
@@ -130,8 +128,8 @@ class MovingCluster(ModelCluster):
                 connection.answer(request, answer)
 
     def activate(self, cell: Cell, target_id: int) -> None:
-        """The target owns the cell from here on. Each live session with something in it gets a lease there.
-        """
+        """The target owns the cell from here on. Each live session with something in it gets a lease
+        there."""
         target = self.moving[GroupId(target_id)]
         target.revision = max(target.revision, cell.owner.revision + REVISION_GAP)
         inherited: dict[Lease, Lease] = {}
@@ -157,9 +155,7 @@ class MovingCluster(ModelCluster):
         owners, epochs = list(old.owners), list(old.epochs)
         for slot in cell.slots:
             owners[slot], epochs[slot] = cell.owner.id, cell.epoch
-        self.map = ShardMap(
-            old.version + 1, old.cluster_id, old.salt, old.nodes, old.groups, owners, epochs
-        )
+        self.map = ShardMap(old.version + 1, old.cluster_id, old.salt, old.nodes, old.groups, owners, epochs)
         cell.is_frozen = False
         self._bury(cell)
         deferred, cell.deferred = cell.deferred, {}

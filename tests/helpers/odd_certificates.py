@@ -65,16 +65,24 @@ def sign(directory: Path, file: str, subject: bytes, more: bytes = b"") -> quora
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     signed = der(
-        0x30, der(0xA0, der(2, b"\x02")), der(2, b"\x07"), _ECDSA_SHA256, authority.subject.public_bytes(),
-        der(0x30, *dates), subject, public, der(0xA3, der(0x30, _CLIENTS, more)),
+        0x30,
+        der(0xA0, der(2, b"\x02")),
+        der(2, b"\x07"),
+        _ECDSA_SHA256,
+        authority.subject.public_bytes(),
+        der(0x30, *dates),
+        subject,
+        public,
+        der(0xA3, der(0x30, _CLIENTS, more)),
     )
     signature = signer.sign(signed, ec.ECDSA(hashes.SHA256()))
     certificate, secret = directory / f"{file}.crt", directory / f"{file}.key"
     encoded = der(0x30, signed, _ECDSA_SHA256, der(3, b"\0", signature))
 
-
     certificate.write_text(ssl.DER_cert_to_PEM_cert(encoded))
-    secret.write_bytes(key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    ))
+    secret.write_bytes(
+        key.private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        )
+    )
     return quorate.Tls(directory / "ca.crt", certificate, secret)

@@ -69,8 +69,13 @@ class Probe(Machine):
     slices: ClassVar[int] = 1
     """How many calls the end of a session takes."""
     results: ClassVar[dict[str, Any]] = {
-        "refused": (Code.OVERFLOW, b"no"), "condition": (Code.CONDITION, b"no"), "none": None,
-        "text": (0, "text"), "code": (999, b""), "pending": (Code.PENDING, b""), "three": (0, b"", 1),
+        "refused": (Code.OVERFLOW, b"no"),
+        "condition": (Code.CONDITION, b"no"),
+        "none": None,
+        "text": (0, "text"),
+        "code": (999, b""),
+        "pending": (Code.PENDING, b""),
+        "three": (0, b"", 1),
         "long": (0, b"long" * 20),
     }
 
@@ -215,8 +220,12 @@ def _fail(ctx: Context, op: int, writes: int, kind: str) -> None:
             ctx.table(DATA).put(b"a%d" % at, b"half")
         else:
             ctx.table(DATA).delete(b"a%d" % at)
-    raise {"value": ValueError, "memory": MemoryError, "recursion": RecursionError,
-           "invariant": InvariantViolation}[kind]
+    raise {
+        "value": ValueError,
+        "memory": MemoryError,
+        "recursion": RecursionError,
+        "invariant": InvariantViolation,
+    }[kind]
 
 
 def probed(machine: Probe | None = None, limits: ApplierLimits = LIMITS) -> tuple[Group, Client, PrimitiveId]:

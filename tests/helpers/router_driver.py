@@ -29,16 +29,26 @@ class Driver:
     """A session core, a cluster, and their common clock."""
 
     def __init__(
-        self, cluster: ModelCluster, *, seed: int = 0, settings: SessionSettings | None = None,
-        addresses: tuple[str, ...] = ("node1:1",), delay_ms: tuple[int, int] = (1, 3),
-        token: Callable[[str], str] | None = None, identity: str = "",
+        self,
+        cluster: ModelCluster,
+        *,
+        seed: int = 0,
+        settings: SessionSettings | None = None,
+        addresses: tuple[str, ...] = ("node1:1",),
+        delay_ms: tuple[int, int] = (1, 3),
+        token: Callable[[str], str] | None = None,
+        identity: str = "",
     ) -> None:
         self.random = random.Random(seed)
         self.cluster = cluster
         self.now_ms = 1000
         self.core = SessionCore(
-            self.random.randbytes(16), list(addresses), self.random, settings=settings or SessionSettings(),
-            token=token, identity=identity,
+            self.random.randbytes(16),
+            list(addresses),
+            self.random,
+            settings=settings or SessionSettings(),
+            token=token,
+            identity=identity,
         )
         self.delay_ms = delay_ms
         self._sends_early = seed % 2 == 1
@@ -132,7 +142,9 @@ class Driver:
                 self.core.disconnected(self.now_ms, connection)
                 return
             self.connections[connection] = ModelConnection(
-                self.cluster, node, lambda data: self._reply(connection, data),
+                self.cluster,
+                node,
+                lambda data: self._reply(connection, data),
                 lambda: self._ended(connection),
             )
             self.core.connected(self.now_ms, connection)
@@ -178,6 +190,7 @@ class Driver:
 
     def _ended(self, connection: int) -> None:
         """The node closed the connection."""
+
         def done() -> None:
             if self.connections.pop(connection, None) is not None:
                 self.core.disconnected(self.now_ms, connection)

@@ -215,10 +215,16 @@ class ModelCluster:
             for g in range(1, groups + 1)
         }
         self.map = ShardMap(
-            1, CLUSTER_ID, SALT,
-            {NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"node{n}:1", f"node{n}:2", b"s" * 16)
-             for n in range(1, nodes + 1)},
-            infos, owners, [1] * SLOTS,
+            1,
+            CLUSTER_ID,
+            SALT,
+            {
+                NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"node{n}:1", f"node{n}:2", b"s" * 16)
+                for n in range(1, nodes + 1)
+            },
+            infos,
+            owners,
+            [1] * SLOTS,
         )
         self.groups = {
             group: ModelGroup(group, self.map.slots_of(group), [node for _, node in info.replicas])
@@ -231,13 +237,9 @@ class ModelCluster:
 
     def with_addresses(self, addresses: dict[int, str]) -> None:
         """Tells clients the real addresses of the nodes."""
-        nodes = {
-            node: info._replace(client_address=addresses[node]) for node, info in self.map.nodes.items()
-        }
+        nodes = {node: info._replace(client_address=addresses[node]) for node, info in self.map.nodes.items()}
         old = self.map
-        self.map = ShardMap(
-            old.version, old.cluster_id, old.salt, nodes, old.groups, old.owners, old.epochs
-        )
+        self.map = ShardMap(old.version, old.cluster_id, old.salt, nodes, old.groups, old.owners, old.epochs)
 
     # --- Operations -----------------------------------------------------------------------------------
 
@@ -292,8 +294,10 @@ class ModelCluster:
         applier = group.replica(node)
         bound = 0 if query.read == Read.STALE else query.bound
         refused = Code.UNAVAILABLE if query.read == Read.STALE and node in group.lagging else None
-        if applier is None or applier.revision < bound or not applier.knows(
-            query.slot, query.primitive, query.partition
+        if (
+            applier is None
+            or applier.revision < bound
+            or not applier.knows(query.slot, query.primitive, query.partition)
         ):
             refused = Code.NOT_LEADER
         if refused is not None or applier is None:
@@ -336,8 +340,12 @@ class ModelCluster:
         if answer.code == Code.OK:
             found = decode_found(answer.result)
             opening = Open(
-                asked.slot, PrimitiveId(*asked.primitive), asked.partition, found.type,
-                Revision(applier.revision), found.config,
+                asked.slot,
+                PrimitiveId(*asked.primitive),
+                asked.partition,
+                found.type,
+                Revision(applier.revision),
+                found.config,
             )
             self._apply(group, encode_open(opening), None)
 

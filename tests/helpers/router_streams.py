@@ -86,9 +86,7 @@ class ModelStreams:
         revision = self.cluster.shown_revision(request.group, applier)
         stream = ModelStream(connection, request, revision)
         self.streams.append(stream)
-        connection.send(encode_control(
-            FrameKind.WATCHING, [request.watch, request.group, stream.marked]
-        ))
+        connection.send(encode_control(FrameKind.WATCHING, [request.watch, request.group, stream.marked]))
         self._pump(stream)
 
     def lost(self, connection: ModelConnection) -> None:
@@ -128,8 +126,10 @@ class ModelStreams:
                     self._mark(stream, EVENT_ID.unpack(found.event_id)[0] - 1, covered=False)
                     return
                 stream.cursor = found.event_id
-                wanted = found.key.startswith(request.filter) if request.flags & WatchFlag.PREFIX else (
-                    found.key == request.filter
+                wanted = (
+                    found.key.startswith(request.filter)
+                    if request.flags & WatchFlag.PREFIX
+                    else (found.key == request.filter)
                 )
                 if wanted or not found.key:
                     former = None
@@ -149,7 +149,8 @@ class ModelStreams:
         if covered and stream.covered:
             mark = Watermark(stream.group, revision)
             others = [
-                other for other in self.streams
+                other
+                for other in self.streams
                 if other.connection is stream.connection and other.group == stream.group and other.covered
             ]
             if others != [stream]:

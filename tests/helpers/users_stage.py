@@ -29,9 +29,13 @@ READ, WRITE, ADMIN = Right.READ, Right.WRITE, Right.ADMIN
 WRONG: Final[list[Any]] = [None] * 40
 """Arguments of no operation: the group's leader refuses them, once the right was checked."""
 USERS: Final = {
-    "nobody": (), "revoked": (), "elsewhere": (Grant(ADMIN, "other", ANY_TYPE, "", True),),
-    "reader": (Grant(READ, "", ANY_TYPE, "", True),), "writer": (Grant(WRITE, "", ANY_TYPE, "", True),),
-    "owner": (Grant(ADMIN, "", ANY_TYPE, "", True),), "monitor": (EVERYTHING._replace(right=READ),),
+    "nobody": (),
+    "revoked": (),
+    "elsewhere": (Grant(ADMIN, "other", ANY_TYPE, "", True),),
+    "reader": (Grant(READ, "", ANY_TYPE, "", True),),
+    "writer": (Grant(WRITE, "", ANY_TYPE, "", True),),
+    "owner": (Grant(ADMIN, "", ANY_TYPE, "", True),),
+    "monitor": (EVERYTHING._replace(right=READ),),
     "root": (EVERYTHING,),
 }
 WITH_RIGHT: Final = {READ: "reader", WRITE: "writer", ADMIN: "owner"}
@@ -41,7 +45,9 @@ FAR: Final = GroupId(2)
 TOKEN: Final = Token("passing1", "passing", "hash", 1)
 """That of a user whose rights end."""
 TAKING: Final[dict[str, tuple[list[Any], bytes]]] = {
-    "lock": ([], b""), "read_write_lock": ([True], b""), "election": ([], b"\xf6"),
+    "lock": ([], b""),
+    "read_write_lock": ([True], b""),
+    "election": ([], b"\xf6"),
 }
 """Arguments and body of command 1, which takes a primitive of that type."""
 

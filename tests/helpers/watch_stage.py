@@ -191,11 +191,28 @@ class StagedClient:
         self.ended: dict[int, int] = {}
         self.frames: list[int] = []
 
-    def watch(self, watch: int, *, after: int = FROM_NOW, flags: int = 0, filter: bytes = b"",
-              credit: int = 1 << 30, **rest: Any) -> None:
+    def watch(
+        self,
+        watch: int,
+        *,
+        after: int = FROM_NOW,
+        flags: int = 0,
+        filter: bytes = b"",
+        credit: int = 1 << 30,
+        **rest: Any,
+    ) -> None:
         stage = self.stage
         request = WatchRequest(
-            watch, GROUP, stage.slot, EPOCH, *stage.primitive, 0, MapMachine.TYPE, after, flags, filter,
+            watch,
+            GROUP,
+            stage.slot,
+            EPOCH,
+            *stage.primitive,
+            0,
+            MapMachine.TYPE,
+            after,
+            flags,
+            filter,
             credit,
         )._replace(**rest)
         self.send(encode_watch(request))

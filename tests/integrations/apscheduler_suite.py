@@ -1,6 +1,6 @@
 """Runs APScheduler's own tests of job stores against Quorate's.
 
-    python -m tests.integrations.apscheduler_suite [ARGUMENTS OF PYTEST]
+python -m tests.integrations.apscheduler_suite [ARGUMENTS OF PYTEST]
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.integrations.suites import Suite
 
-FIXTURES: Final = '''
+FIXTURES: Final = """
 
 # These take the place of the fixtures above, which would reach for the servers of other stores.
 @pytest.fixture
@@ -34,7 +34,7 @@ def persistent_jobstore(jobstore):
 for name in [name for name in globals() if name.startswith("test_")]:
     if not {"jobstore", "persistent_jobstore"} & set(globals()[name].__code__.co_varnames):
         del globals()[name]
-'''
+"""
 
 SUITE: Final = Suite(
     "apscheduler",

@@ -48,7 +48,7 @@ FAILING = {
     ),
 }
 
-CONFTEST = '''
+CONFTEST = """
 
 import sys
 from functools import partial
@@ -85,7 +85,7 @@ for name in ("test_canvas.py", "test_group_chains.py", "test_tasks.py"):
     if file.exists():
         gate = r"(if not [a-z.]*result_backend.startswith[(]+.)redis"
         file.write_text(re.sub(gate, r"\\1quorate", file.read_text()))
-'''
+"""
 
 SUITE = Suite(
     "celery",
@@ -123,8 +123,11 @@ def main() -> int:
     with redis_server() as port:
         return SUITE.run(
             lambda cluster: {
-                "TEST_BROKER": cluster.url, "TEST_BACKEND": cluster.url, "WORKER_LOGLEVEL": "INFO",
-                "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(port),
+                "TEST_BROKER": cluster.url,
+                "TEST_BACKEND": cluster.url,
+                "WORKER_LOGLEVEL": "INFO",
+                "REDIS_HOST": "127.0.0.1",
+                "REDIS_PORT": str(port),
                 "ALLOWED_ADDRESSES": f"127.0.0.1:{port},{cluster.url.partition('://')[2]}",
             },
             sys.argv[1:],

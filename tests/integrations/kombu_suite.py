@@ -12,7 +12,7 @@ import sys
 from tests.integrations.suites import Suite
 
 MODULE = "t/integration/test_quorate.py"
-TEXT = '''
+TEXT = """
 import os
 from uuid import uuid4
 
@@ -45,7 +45,7 @@ for name, base in vars(common).items():
     if name.startswith("Bas") and isinstance(base, type):
         globals()[f"test_{name}"] = type(f"test_{name}", (base,), {})
 del base
-'''
+"""
 
 SUITE = Suite(
     "kombu",
@@ -55,7 +55,7 @@ SUITE = Suite(
         "test_BaseFailover.test_failover_switches_to_alternate_url": (
             "it expects kombu to split the first URL into host and port; the transport reads the URL itself,"
             " because kombu refuses one with several hosts"
-        ),
+        )
     },
 )
 

@@ -1,7 +1,7 @@
 """Runs another project's test suite against a cluster, and judges the outcome.
 
-    SUITE = Suite("kombu", tests=["t/integration/test_quorate.py"], files={...}, failing={...})
-    sys.exit(SUITE.run(lambda cluster: {"BROKER_URL": cluster.url}, sys.argv[1:]))
+SUITE = Suite("kombu", tests=["t/integration/test_quorate.py"], files={...}, failing={...})
+sys.exit(SUITE.run(lambda cluster: {"BROKER_URL": cluster.url}, sys.argv[1:]))
 """
 
 from __future__ import annotations
@@ -43,9 +43,7 @@ class Suite:
     """Tests that may fail, and why. A key is ``test`` or ``Class.test``, with or without ``[parameters]``."""
     nodes: int = 3
 
-    def run(
-        self, environment: Callable[[Cluster], Mapping[str, str]], arguments: Sequence[str] = ()
-    ) -> int:
+    def run(self, environment: Callable[[Cluster], Mapping[str, str]], arguments: Sequence[str] = ()) -> int:
         """Runs the tests with the variables that ``environment`` returns, and with more ``arguments`` for
         pytest, such as ``-k chord``. Prints the counts. Returns 1 if a test fails unexpectedly, else 0."""
         cache = INSTALLED / f"{self.package}-{version(self.package)}"
@@ -55,14 +53,22 @@ class Suite:
             source = _unpack(archive, Path(folder), self.files)
             report = Path(folder) / "report.xml"
             command = [
-                str(python), "-m", "pytest", f"--junitxml={report}",
-                *(f"-p{plugin}" for plugin in self.plugins), *self.tests, *arguments,
+                str(python),
+                "-m",
+                "pytest",
+                f"--junitxml={report}",
+                *(f"-p{plugin}" for plugin in self.plugins),
+                *self.tests,
+                *arguments,
             ]
             programs = (str(python.parent), str(Path(sys.executable).parent), os.environ["PATH"])
             with cluster(self.nodes) as running:
                 variables = {
-                    **os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "QUORATE_URL": running.url,
-                    "PATH": os.pathsep.join(programs), **environment(running),
+                    **os.environ,
+                    "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+                    "QUORATE_URL": running.url,
+                    "PATH": os.pathsep.join(programs),
+                    **environment(running),
                 }
                 code = subprocess.run(command, cwd=source, env=variables, check=False).returncode
             if code not in (0, 1) or not report.exists():

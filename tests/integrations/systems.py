@@ -1,6 +1,6 @@
 """A Quorate cluster or a Redis server behind one interface, and a Celery app that runs on either.
 
-    python -m tests.integrations.systems worker …      # the variable SHOP has the app's settings as JSON
+python -m tests.integrations.systems worker …      # the variable SHOP has the app's settings as JSON
 """
 
 from __future__ import annotations

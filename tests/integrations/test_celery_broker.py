@@ -581,8 +581,12 @@ def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
     create_client(tmp_path, "alice", 1)
     port = free_port(1)
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path / "data", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
-        groups=1, tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
+        name="n1",
+        data=tmp_path / "data",
+        listen=f"127.0.0.1:{port}",
+        peer=f"127.0.0.1:{port + 100}",
+        groups=1,
+        tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
     )
     files = f"ca={tmp_path}/ca.crt&cert={tmp_path}/alice.crt&key={tmp_path}/alice.key"
     with quorate.blocking.Replica(config) as replica:

@@ -102,7 +102,11 @@ def results(sent: list[Any]) -> list[Any]:
 @pytest.mark.long("scenarios")
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
 def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
-    app: Any, start: Start, pool: str, quorate_client: quorate.blocking.Client, quorate_url: str,
+    app: Any,
+    start: Start,
+    pool: str,
+    quorate_client: quorate.blocking.Client,
+    quorate_url: str,
     capfd: pytest.CaptureFixture[str],
 ) -> None:
     worker = start("w", f"--pool={pool}", "--concurrency=2", "--without-mingle")

@@ -206,8 +206,12 @@ def test_a_url_may_name_certificates(tmp_path: Path) -> None:
     ca, port = tmp_path / "ca.crt", free_port(1)
     url = f"quorates://127.0.0.1:{port}/shop?ca={ca}&cert={tmp_path}/shop.crt&key={tmp_path}/shop.key"
     config = ReplicaConfig(
-        name="node", data=tmp_path / "node", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
-        groups=1, tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
+        name="node",
+        data=tmp_path / "node",
+        listen=f"127.0.0.1:{port}",
+        peer=f"127.0.0.1:{port + 100}",
+        groups=1,
+        tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
     )
     with Replica(config) as replica, shared_client(url, {}), Celery(broker="memory://", backend=url) as app:
         replica.ready(timeout=GUARD_S)
@@ -239,7 +243,8 @@ def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[s
     assert seen == ["STARTED", "HALF", "MOST", "SUCCESS"]
     key = "celery-task-meta-task"
     assert [call for call in calls if call[0] in ("get", "get_many", "watch")] == [
-        ("get_many", [key]), ("watch", key),
+        ("get_many", [key]),
+        ("watch", key),
     ]
 
 
@@ -302,8 +307,11 @@ def test_a_wait_outlasts_a_lost_session_a_deleted_map_and_the_loss_of_each_node(
         quorate_cluster.nodes[number].kill()
 
     faults: list[Callable[[], object]] = [
-        lambda: quorate_cluster.end_session(shared_client(quorate_url, {})), entries.delete,
-        lambda: lose_node(0), lambda: lose_node(1), lambda: lose_node(2),
+        lambda: quorate_cluster.end_session(shared_client(quorate_url, {})),
+        entries.delete,
+        lambda: lose_node(0),
+        lambda: lose_node(1),
+        lambda: lose_node(2),
     ]
 
     def on_message(meta: dict[str, Any]) -> None:

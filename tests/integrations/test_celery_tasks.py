@@ -28,7 +28,8 @@ pytestmark = pytest.mark.cluster
 def app(quorate_url: str) -> Iterator[Any]:
     with Celery("shop", broker=quorate_url, set_as_current=False, fixups=[]) as made:
         made.conf.update(
-            broker_transport_options={"together": {"shipping": "shop"}}, broker_connection_timeout=GUARD_S,
+            broker_transport_options={"together": {"shipping": "shop"}},
+            broker_connection_timeout=GUARD_S,
             task_routes={"ship": "shipping"},
         )
         yield made
@@ -85,7 +86,8 @@ def test_tasks_that_wait_are_listed_until_revoked_or_purged(app: Any, quorate_cl
         app.send_task("bill", [argument], task_id=name, countdown=3600)
     shop.transact(quorate.celery.step(shop, app.signature("ship", task_id="step", countdown=3600)))
     assert [(task.id, task.name, task.queue) for task in quorate.celery.waiting(app)] == [
-        *((name, "bill", "celery") for name in ("small", "large", "kept")), ("step", "ship", "shipping"),
+        *((name, "bill", "celery") for name in ("small", "large", "kept")),
+        ("step", "ship", "shipping"),
     ]
     app.control.revoke("kept", destination=["one@worker"])
     app.control.revoke(["small", "large", "step", "unknown"])

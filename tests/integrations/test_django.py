@@ -44,9 +44,13 @@ def test_values_come_back_as_they_were_set(cache: Cache) -> None:
 @pytest.mark.parametrize(
     "location",
     [
-        ["quorate://a:1/shop", "quorate://b:2/shop"], ("quorate://a:1,b:2/shop",),
-        ["quorate://a:1/shop", "b:2"], "quorate://a:1/shop,quorate://b:2/shop",
-        "quorate://a:1/shop; quorate://b:2/shop;", "quorate://a:1;b:2/shop", "a:1, b:2/shop",
+        ["quorate://a:1/shop", "quorate://b:2/shop"],
+        ("quorate://a:1,b:2/shop",),
+        ["quorate://a:1/shop", "b:2"],
+        "quorate://a:1/shop,quorate://b:2/shop",
+        "quorate://a:1/shop; quorate://b:2/shop;",
+        "quorate://a:1;b:2/shop",
+        "a:1, b:2/shop",
     ],
 )
 def test_each_of_djangos_forms_of_a_location_names_one_cluster(location: Any) -> None:
@@ -119,8 +123,10 @@ PAGE: Final = "x" * (1 << 20)
 @pytest.mark.parametrize(
     "remove",
     [
-        lambda cache: cache.set("page", 1), lambda cache: cache.set_many({"page": 1}),
-        lambda cache: cache.delete("page"), lambda cache: cache.delete_many(["page", "other"]),
+        lambda cache: cache.set("page", 1),
+        lambda cache: cache.set_many({"page": 1}),
+        lambda cache: cache.delete("page"),
+        lambda cache: cache.delete_many(["page", "other"]),
         lambda cache: cache.clear(),
     ],
     ids=["set", "set_many", "delete", "delete_many", "clear"],

@@ -104,13 +104,17 @@ def beat(system: Development) -> Check:
     app = system.app(result_expires=None)
     timetable = quorate.celery.Scheduler.timetable(app)
     before = (datetime.now(UTC) - timedelta(days=2)).timestamp()
-    system.start("-c", f"""if True:
+    system.start(
+        "-c",
+        f"""if True:
         from datetime import UTC, datetime
         from tests.integrations.systems import make_app
         daily = {{"task": "echo", "schedule": 86_400, "last_run_at": datetime.fromtimestamp({before}, UTC)}}
         schedule = {{"daily": {{**daily, "args": [0], "options": {{"queue": "daily"}}}}}}
         make_app({{**{system.settings}, "beat_schedule": schedule}}).start(["beat", "-S", "quorate"])
-    """, cwd=ROOT)
+    """,
+        cwd=ROOT,
+    )
     daily_runs = iter([1, 0, 0])
 
     def check() -> None:

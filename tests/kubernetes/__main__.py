@@ -174,8 +174,13 @@ class Trial:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.kubernetes", description=__doc__)
-    parser.add_argument("--former", type=Path, default=CHARTS, metavar="DIR",
-                        help="charts to begin with, for an upgrade from a former release")
+    parser.add_argument(
+        "--former",
+        type=Path,
+        default=CHARTS,
+        metavar="DIR",
+        help="charts to begin with, for an upgrade from a former release",
+    )
     former = parser.parse_args().former.resolve()
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
     if missing:

@@ -54,9 +54,12 @@ class Pod:
         self._sandbox: list[str] = []
         veth = f"veth{number}"
         for line in (
-            f"netns add {self.space}", f"link add {veth} type veth peer name eth0 netns {self.space}",
-            f"link set {veth} master br0 up", f"-n {self.space} addr add {self.address}/16 dev eth0",
-            f"-n {self.space} link set eth0 up", f"-n {self.space} link set lo up",
+            f"netns add {self.space}",
+            f"link add {veth} type veth peer name eth0 netns {self.space}",
+            f"link set {veth} master br0 up",
+            f"-n {self.space} addr add {self.address}/16 dev eth0",
+            f"-n {self.space} link set eth0 up",
+            f"-n {self.space} link set lo up",
         ):
             subprocess.run(["ip", *line.split()], check=True)
 
@@ -76,10 +79,27 @@ class Pod:
         """The container's file system, environment and user, as options of bwrap."""
         security = self.pod["spec"]["securityContext"] | self.container["securityContext"]
         options = [
-            "--unshare-user", "--unshare-uts", "--hostname", self.name, "--uid", str(security["runAsUser"]),
-            "--gid", str(security["runAsGroup"]), "--clearenv", "--proc", "/proc", "--dev", "/dev",
-            "--ro-bind", "/etc/ld.so.cache", "/etc/ld.so.cache", "--dir", "/tmp",
-            "--ro-bind", str(self.computer.hosts), "/etc/hosts",
+            "--unshare-user",
+            "--unshare-uts",
+            "--hostname",
+            self.name,
+            "--uid",
+            str(security["runAsUser"]),
+            "--gid",
+            str(security["runAsGroup"]),
+            "--clearenv",
+            "--proc",
+            "/proc",
+            "--dev",
+            "/dev",
+            "--ro-bind",
+            "/etc/ld.so.cache",
+            "/etc/ld.so.cache",
+            "--dir",
+            "/tmp",
+            "--ro-bind",
+            str(self.computer.hosts),
+            "/etc/hosts",
         ]
         for name in ("lib", "lib64", "bin", "sbin"):
             options += ["--symlink", f"usr/{name}", f"/{name}"]
@@ -95,9 +115,11 @@ class Pod:
 
     def _environment(self) -> dict[str, str]:
         found = {
-            "PATH": f"{sys.prefix}/bin:/usr/bin", "PYTHONDONTWRITEBYTECODE": "1",
+            "PATH": f"{sys.prefix}/bin:/usr/bin",
+            "PYTHONDONTWRITEBYTECODE": "1",
             "RESOLV_MULTI": "on",  # A name in the file of hosts may have several addresses.
-            "KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": str(PORT),
+            "KUBERNETES_SERVICE_HOST": ADDRESS,
+            "KUBERNETES_SERVICE_PORT": str(PORT),
         }
         for one in self.container.get("env", ()):
             found[one["name"]] = self._value(one["valueFrom"]) if "valueFrom" in one else one.get("value", "")
@@ -141,8 +163,11 @@ class Pod:
             body = {"spec": {"boundObjectRef": reference, "expirationSeconds": 3600}}
             token = self.computer.api("POST", f"{root}/serviceaccounts/{account}/token", body)
             ca = self.computer.api("GET", f"{root}/configmaps/kube-root-ca.crt")["data"]["ca.crt"]
-            return {"token": token["status"]["token"].encode(), "ca.crt": ca.encode(),
-                    "namespace": self.namespace.encode()}
+            return {
+                "token": token["status"]["token"].encode(),
+                "ca.crt": ca.encode(),
+                "namespace": self.namespace.encode(),
+            }
         assert "emptyDir" in volume, volume
         return {}
 
@@ -153,7 +178,7 @@ class Pod:
         arguments = [*self.container.get("command", ["quorate"]), *self.container.get("args", ())]
         command = self.command(arguments)
         reader, writer = os.pipe()
-        command[command.index("bwrap") + 1:1 + command.index("bwrap")] = ["--info-fd", str(writer)]
+        command[command.index("bwrap") + 1 : 1 + command.index("bwrap")] = ["--info-fd", str(writer)]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=[writer]
@@ -214,19 +239,32 @@ class Pod:
             state = {"terminated": {"exitCode": code, "startedAt": self.began, "finishedAt": _now()}}
         times = {one["type"]: one for one in self.status.get("conditions", ())}
         conditions = []
-        for type_, holds in (("Initialized", True), ("ContainersReady", self.is_ready),
-                             ("Ready", self.is_ready)):
+        for type_, holds in (
+            ("Initialized", True),
+            ("ContainersReady", self.is_ready),
+            ("Ready", self.is_ready),
+        ):
             former = times.get(type_, {})
             since = former.get("lastTransitionTime") if former.get("status") == str(holds) else _now()
             conditions.append({"type": type_, "status": str(holds), "lastTransitionTime": since})
         status = {
-            "phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}], "hostIP": ADDRESS,
-            "startTime": self.began, "conditions": conditions,
-            "containerStatuses": [{
-                "name": self.container["name"], "ready": self.is_ready, "restartCount": self.restarts,
-                "image": self.container["image"], "imageID": "source", "state": state,
-                "started": code is None,
-            }],
+            "phase": phase,
+            "podIP": self.address,
+            "podIPs": [{"ip": self.address}],
+            "hostIP": ADDRESS,
+            "startTime": self.began,
+            "conditions": conditions,
+            "containerStatuses": [
+                {
+                    "name": self.container["name"],
+                    "ready": self.is_ready,
+                    "restartCount": self.restarts,
+                    "image": self.container["image"],
+                    "imageID": "source",
+                    "state": state,
+                    "started": code is None,
+                }
+            ],
         }
         if status != self.status:
             self.computer.api("PATCH", f"{self.path}/status", {"status": status}, "merge-patch+json")
@@ -329,7 +367,8 @@ class Computer:
             for one in self.pods.values():
                 labels = one.pod["metadata"].get("labels", {})
                 if (
-                    spec.get("selector") and one.namespace == space
+                    spec.get("selector")
+                    and one.namespace == space
                     and spec["selector"].items() <= labels.items()
                     and (one.is_ready or spec.get("publishNotReadyAddresses"))
                 ):

@@ -35,8 +35,11 @@ def alone(module: str) -> None:
     it. Returns in the second run."""
     if _ALONE in os.environ:
         for line in (
-            "mount -t tmpfs tmpfs /run", "ip link set lo up", "ip link add br0 type bridge",
-            f"ip addr add {ADDRESS}/16 dev br0", "ip link set br0 up",
+            "mount -t tmpfs tmpfs /run",
+            "ip link set lo up",
+            "ip link add br0 type bridge",
+            f"ip addr add {ADDRESS}/16 dev br0",
+            "ip link set br0 up",
         ):
             subprocess.run(line.split(), check=True)
         return
@@ -88,8 +91,13 @@ class Servers:
         """Runs a command, with kubectl's settings. Returns what it prints, warnings included."""
         homes = {f"HELM_{kind}_HOME": str(self.folder) for kind in ("CONFIG", "CACHE", "DATA")}
         done = subprocess.run(
-            command, env={**os.environ, **homes, "KUBECONFIG": str(self.config)}, input=given, text=True,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
+            command,
+            env={**os.environ, **homes, "KUBECONFIG": str(self.config)},
+            input=given,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            check=False,
         )
         assert (done.returncode != 0) == fails, f"{' '.join(command)}: {done.stdout}"
         return done.stdout
@@ -101,12 +109,18 @@ class Servers:
         create_node(self.certificates, "server", (ADDRESS, "kubernetes.default.svc"), 7)
         (self.folder / "tokens").write_text(f'{TOKEN},administrator,1,"system:masters"\n')
         server = {"server": f"https://{ADDRESS}:{PORT}", "certificate-authority": self._file("ca.crt")}
-        self.config.write_text(json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "here",
-            "clusters": [{"name": "here", "cluster": server}],
-            "users": [{"name": "administrator", "user": {"token": TOKEN}}],
-            "contexts": [{"name": "here", "context": {"cluster": "here", "user": "administrator"}}],
-        }))
+        self.config.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Config",
+                    "current-context": "here",
+                    "clusters": [{"name": "here", "cluster": server}],
+                    "users": [{"name": "administrator", "user": {"token": TOKEN}}],
+                    "contexts": [{"name": "here", "context": {"cluster": "here", "user": "administrator"}}],
+                }
+            )
+        )
 
     def _file(self, name: str) -> str:
         return str(self.certificates / name)
@@ -116,19 +130,26 @@ class Servers:
             return [f"--data-dir={self.folder / 'etcd'}", "--unsafe-no-fsync", "--log-level=warn"]
         if name == "kube-apiserver":
             return [
-                f"--etcd-servers={','.join(self.stores)}", f"--secure-port={PORT}",
-                f"--advertise-address={ADDRESS}", f"--tls-cert-file={self._file('server.crt')}",
+                f"--etcd-servers={','.join(self.stores)}",
+                f"--secure-port={PORT}",
+                f"--advertise-address={ADDRESS}",
+                f"--tls-cert-file={self._file('server.crt')}",
                 f"--tls-private-key-file={self._file('server.key')}",
                 "--service-account-issuer=https://kubernetes.default.svc",
                 f"--service-account-key-file={self._file('server.crt')}",
                 f"--service-account-signing-key-file={self._file('server.key')}",
-                "--authorization-mode=RBAC", f"--token-auth-file={self.folder / 'tokens'}",
-                "--service-cluster-ip-range=10.96.0.0/16", f"--cert-dir={self.folder / 'own'}",
+                "--authorization-mode=RBAC",
+                f"--token-auth-file={self.folder / 'tokens'}",
+                "--service-cluster-ip-range=10.96.0.0/16",
+                f"--cert-dir={self.folder / 'own'}",
             ]
         return [
-            f"--kubeconfig={self.config}", f"--root-ca-file={self._file('ca.crt')}",
+            f"--kubeconfig={self.config}",
+            f"--root-ca-file={self._file('ca.crt')}",
             f"--service-account-private-key-file={self._file('server.key')}",
-            "--use-service-account-credentials", "--leader-elect=false", f"--cert-dir={self.folder / 'own'}",
+            "--use-service-account-credentials",
+            "--leader-elect=false",
+            f"--cert-dir={self.folder / 'own'}",
             "--controllers=*,-node-lifecycle-controller",
         ]
 
@@ -136,8 +157,7 @@ class Servers:
         """Starts a program and waits until it serves."""
         with (self.folder / f"{name}.log").open("ab") as log:
             self.running[name] = subprocess.Popen(
-                [name, *self._options(name), *more],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                [name, *self._options(name), *more], stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         if name == "kube-apiserver":
             deadline = time.monotonic() + 120

@@ -44,7 +44,8 @@ def _compiled(sources, path):
 def class_path(*sources, project=PROJECT):
     """Has the client, its dependencies, and the classes of these files."""
     listed = _once(
-        [project / "pom.xml"], "",
+        [project / "pom.xml"],
+        "",
         lambda out: maven("dependency:build-classpath", f"-Dmdep.outputFile={out / 'jars'}", project=project),
     )
     client = _compiled(sorted((project / "src").rglob("*.java")), (listed / "jars").read_text())

@@ -19,7 +19,8 @@ from tests.languages.histories.programs import Program, interpreter, launcher, n
 from tests.languages.jvm import needs_java
 
 pytestmark = [
-    pytest.mark.cluster, pytest.mark.long("languages"),
+    pytest.mark.cluster,
+    pytest.mark.long("languages"),
     pytest.mark.skipif(sys.platform != "linux", reason="counts children and descriptors in /proc"),
 ]
 FORMS = {"go": ["blocking"], "java": ["blocking", "async"]}
@@ -100,7 +101,8 @@ def wrong_endings(scene, mishap, row, language):
     collect(cells.keys() - ended.keys())
     return [
         f"{mishap.__name__}: {cell}: {ended[cell]}, not {' or '.join(ends)}"
-        for cell, (_, ends) in cells.items() if ended[cell] not in ends
+        for cell, (_, ends) in cells.items()
+        if ended[cell] not in ends
     ]
 
 

@@ -59,7 +59,9 @@ def session_is_ended(process, api, rival):
 def margin_us(url, fault, planted="", timeout_s=TIMEOUT_S, patience_s=GUARD_S):
     """How long after the promised time a rival gets the lock."""
     with (
-        proxy(url, planted) as process, Api(process.address) as api, quorate.blocking.connect(url) as rival,
+        proxy(url, planted) as process,
+        Api(process.address) as api,
+        quorate.blocking.connect(url) as rival,
         ThreadPoolExecutor(1) as pool,
     ):
         api.call("Lock.Waiting", "report")  # The proxy loads its code before the session's time runs.

@@ -30,7 +30,12 @@ def test_programs_in_three_languages_share_a_lock_and_a_map(quorate_url, tmp_pat
     (commands,) = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
-        ["sh", "-c", commands], cwd=project, capture_output=True, text=True, timeout=9 * GUARD_S, check=False,
+        ["sh", "-c", commands],
+        cwd=project,
+        capture_output=True,
+        text=True,
+        timeout=9 * GUARD_S,
+        check=False,
         env=environment(CHECKOUT=str(checkout), QUORATE_URL=quorate_url, PATH=path),
     )
     ages = dict(re.findall(r"(Python|Go|Java): (\d)", done.stdout))

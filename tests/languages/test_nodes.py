@@ -73,8 +73,12 @@ def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(
         patch.setattr(quorate.testing.Node, "start", start_secured)
         stack.enter_context(cluster)
         for line in (
-            "user set root admin", f"token create root --file {token}.root", "role set own write --prefix n",
-            "user set bob own", f"token create bob --file {token}", f"access on --token-file {token}.root",
+            "user set root admin",
+            f"token create root --file {token}.root",
+            "role set own write --prefix n",
+            "user set bob own",
+            f"token create bob --file {token}",
+            f"access on --token-file {token}.root",
         ):
             administer(line)
         secret = token.read_text().strip()

@@ -28,8 +28,11 @@ pytestmark = pytest.mark.cluster
 @contextmanager
 def started(*words, **variables):
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", "quorate", *words], env=environment(**variables), text=True,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+        [sys.executable, "-P", "-m", "quorate", *words],
+        env=environment(**variables),
+        text=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
     ) as process:
         try:
             yield process, process.stdout.readline().split()[1]
@@ -47,10 +50,19 @@ def test_a_child_starts_without_a_cluster_refuses_strangers_and_outlives_its_ses
     path = str(tmp_path / "s")
     with socket.socket() as down:
         down.bind(("127.0.0.1", 0))
-        with started(
-            "proxy", "--child", "--listen", f"unix:{path}", QUORATE_PROXY_SECRET=SECRET,
-            QUORATE_URL=f"quorate://127.0.0.1:{down.getsockname()[1]}",
-        ) as (child, _), Api(connected()) as api, Api(connected(), "wrong") as stranger, connected() as plain:
+        with (
+            started(
+                "proxy",
+                "--child",
+                "--listen",
+                f"unix:{path}",
+                QUORATE_PROXY_SECRET=SECRET,
+                QUORATE_URL=f"quorate://127.0.0.1:{down.getsockname()[1]}",
+            ) as (child, _),
+            Api(connected()) as api,
+            Api(connected(), "wrong") as stranger,
+            connected() as plain,
+        ):
             child.send_signal(signal.SIGINT)
             plain.sendall(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n")
             assert b"over gRPC only" in plain.recv(4096)

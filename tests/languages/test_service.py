@@ -130,10 +130,14 @@ def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
     task = message("WorkQueue.TryTake", "Response").FromString(taken.response).result
 
     def finish(old):
-        return api.call("Client.Transact", {}, steps=[
-            packed("Task.Complete", target={"held": task.held}),
-            packed("Counter.CompareAndSet", target=stock, old=old, new=7),
-        ])
+        return api.call(
+            "Client.Transact",
+            {},
+            steps=[
+                packed("Task.Complete", target={"held": task.held}),
+                packed("Counter.CompareAndSet", target=stock, old=old, new=7),
+            ],
+        )
 
     with pytest.raises(Failed) as failed:
         finish(3)
@@ -230,9 +234,9 @@ def test_a_new_watch_repeats_no_write_that_its_session_has_completed(quorate_url
         api.close()
 
 
-@pytest.mark.parametrize(("service", "fields"), [
-    ("Map", {}), ("Map", {"initial": True}), ("Kv", {}), ("Etcd", {}),
-])
+@pytest.mark.parametrize(
+    ("service", "fields"), [("Map", {}), ("Map", {"initial": True}), ("Kv", {}), ("Etcd", {})]
+)
 def test_a_watch_of_a_missing_name_can_continue_before_its_creation(api, python, service, fields):
     begun = next(one for one in api.begin(f"{service}.Watch", "new", **fields) if one.position)
     waiting = api.begin(f"{service}.Watch", "new", position=begun.position)

@@ -78,8 +78,13 @@ def test_grpcurl_needs_no_file(quorate_url):
         command = ("grpcurl", "-plaintext", "-H", f"authorization: Bearer {SECRET}")
         assert b"quorate.v1.MapService" in run(*command, process.address, "list")
         assert b"SERVING" in run(*command, process.address, "grpc.health.v1.Health/Check")
-        added = run(*command, "-d", '{"target": {"name": "c"}, "n": 3}', process.address,
-                    "quorate.v1.CounterService/Add")
+        added = run(
+            *command,
+            "-d",
+            '{"target": {"name": "c"}, "n": 3}',
+            process.address,
+            "quorate.v1.CounterService/Add",
+        )
     assert json.loads(added) == {"result": "3"}
 
 

@@ -55,9 +55,9 @@ def cluster():
         yield started
 
 
-@pytest.fixture(scope="module", params=[
-    pytest.param("go", marks=needs_go), pytest.param("java", marks=needs_java),
-])
+@pytest.fixture(
+    scope="module", params=[pytest.param("go", marks=needs_go), pytest.param("java", marks=needs_java)]
+)
 def program(request, tmp_path_factory):
     is_go = request.param == "go"
     return go(HERE / "go/neighbours.go", tmp_path_factory.mktemp("go")) if is_go else in_java()
@@ -70,8 +70,13 @@ def in_java():
 def run(program, scenario, address, cwd=None, **variables):
     """Returns what a program says as it fails; nothing if it succeeds."""
     done = subprocess.run(
-        [*program, scenario], env=environment(QUORATE_URL=f"quorate+grpc://{address}", **variables), cwd=cwd,
-        capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
+        [*program, scenario],
+        env=environment(QUORATE_URL=f"quorate+grpc://{address}", **variables),
+        cwd=cwd,
+        capture_output=True,
+        text=True,
+        timeout=3 * GUARD_S,
+        check=False,
     )
     return done.returncode and (done.stderr or done.returncode)
 
@@ -98,10 +103,14 @@ def test_reach_fails_once_the_only_node_is_gone(program):
     with ExitStack() as stack:
         with Dev("--grpc", str(port), groups=1) as dev:
             dev.wait_until_ready()
-            process = stack.enter_context(subprocess.Popen(
-                [*program, "reach"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                env=environment(QUORATE_URL=f"quorate+grpc://127.0.0.1:{port}"),
-            ))
+            process = stack.enter_context(
+                subprocess.Popen(
+                    [*program, "reach"],
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    env=environment(QUORATE_URL=f"quorate+grpc://127.0.0.1:{port}"),
+                )
+            )
             stack.callback(process.kill)
             process.stdout.readline()
         process.stdin.close()
@@ -151,8 +160,10 @@ def test_java_can_write_a_set_as_earlier_clients_did(cluster):
 def test_java_holds_writes_back_that_would_not_fit_into_its_direct_memory(cluster):
     (command, *rest), node = in_java(), cluster.nodes[0]
     with subprocess.Popen(
-        [command, "-XX:MaxDirectMemorySize=10M", *rest, "burst"], stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE, env=environment(QUORATE_URL=f"quorate+grpc://{node.grpc_address}"),
+        [command, "-XX:MaxDirectMemorySize=10M", *rest, "burst"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env=environment(QUORATE_URL=f"quorate+grpc://{node.grpc_address}"),
     ) as process:
         process.stdout.readline()
         with struck(node.pid, "freeze"):

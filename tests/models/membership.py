@@ -94,7 +94,8 @@ class Group(NamedTuple):
     def is_settled(self) -> bool:
         last = 2 * len(self.setting.voters) - 2
         return any(
-            replica.term == self.setting.terms or len(replica.log) == self.setting.entries
+            replica.term == self.setting.terms
+            or len(replica.log) == self.setting.entries
             or (replica.has is not None and replica.membership == last)
             for replica in self.replicas
         )
@@ -146,8 +147,10 @@ class Group(NamedTuple):
             if number not in voters:
                 continue
             granting = [
-                voter for voter in sorted(voters - {number})
-                if not (other := self.replicas[voter]).is_gone and other.term < term
+                voter
+                for voter in sorted(voters - {number})
+                if not (other := self.replicas[voter]).is_gone
+                and other.term < term
                 and other.position <= replica.position
             ]
             for votes in _quorums(halves, number, granting):

@@ -44,11 +44,15 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--jobs", type=int, default=1, help="how many at once")
     parser.add_argument("--minutes", type=float, default=10, help="processor time for each")
     parser.add_argument(
-        "--results", type=Path, metavar="FILE",
+        "--results",
+        type=Path,
+        metavar="FILE",
         help="add the results to FILE, and skip bugs that FILE has as noticed",
     )
     parser.add_argument(
-        "--markdown", type=Path, metavar="FILE",
+        "--markdown",
+        type=Path,
+        metavar="FILE",
         help=f"writes the table to FILE; where that has the line {BEGIN}, between it and {END}",
     )
     return parser

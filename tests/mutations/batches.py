@@ -47,7 +47,9 @@ def _parts(answer: bytes) -> list[bytes]:
 
 
 @mutation(
-    "batch-takes-effect-again", "A batch that comes again takes effect again.", rule="pitfall 24",
+    "batch-takes-effect-again",
+    "A batch that comes again takes effect again.",
+    rule="pitfall 24",
     suites=BATCHES,
 )
 def _batch_takes_effect_again(patch: Patch) -> None:
@@ -60,15 +62,19 @@ def _batch_takes_effect_again(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-acknowledges-its-own", "A batch acknowledges commands of its own, whose answers may be lost.",
-    rule=RULE, suites=BATCHES,
+    "batch-acknowledges-its-own",
+    "A batch acknowledges commands of its own, whose answers may be lost.",
+    rule=RULE,
+    suites=BATCHES,
 )
 def _batch_acknowledges_its_own(patch: Patch) -> None:
     _before(patch, lambda batch, _: batch._replace(acknowledged=batch.sequence + len(batch.bodies)))
 
 
 @mutation(
-    "batch-ignores-exceptions", "A batch acknowledges what it names as its exceptions, too.", rule=RULE,
+    "batch-ignores-exceptions",
+    "A batch acknowledges what it names as its exceptions, too.",
+    rule=RULE,
     suites=("batches-unit", "batches-properties"),
 )
 def _batch_ignores_exceptions(patch: Patch) -> None:
@@ -76,7 +82,9 @@ def _batch_ignores_exceptions(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-answered-in-another-order", "Answers of a batch change places.", rule=RULE,
+    "batch-answered-in-another-order",
+    "Answers of a batch change places.",
+    rule=RULE,
     suites=("together", "batches-unit", "batches-properties"),
 )
 def _batch_answered_in_another_order(patch: Patch) -> None:
@@ -91,7 +99,9 @@ def _batch_answered_in_another_order(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-waits", "A command of a batch may wait, and is answered twice.", rule=RULE,
+    "batch-waits",
+    "A command of a batch may wait, and is answered twice.",
+    rule=RULE,
     suites=("batches-unit",),
 )
 def _batch_waits(patch: Patch) -> None:
@@ -103,8 +113,10 @@ def _batch_waits(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-s-rest-lost", "What is left of a batch whose answers are too large takes its numbers, without"
-    " effect.", rule=RULE, suites=("batches-unit",),
+    "batch-s-rest-lost",
+    "What is left of a batch whose answers are too large takes its numbers, without effect.",
+    rule=RULE,
+    suites=("batches-unit",),
 )
 def _batch_s_rest_lost(patch: Patch) -> None:
     apply = Commands.apply_batch
@@ -120,7 +132,9 @@ def _batch_s_rest_lost(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-at-an-old-epoch", "A batch is applied whatever its slot's epoch is by then.", rule="pitfall 33",
+    "batch-at-an-old-epoch",
+    "A batch is applied whatever its slot's epoch is by then.",
+    rule="pitfall 33",
     suites=("batches-unit",),
 )
 def _batch_at_an_old_epoch(patch: Patch) -> None:
@@ -133,8 +147,10 @@ def _batch_at_an_old_epoch(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-s-answers-to-the-wrong-calls", "A client gives the answers of a batch to its calls in another"
-    " order.", rule=RULE, suites=("together", "batches-unit", "batches-properties"),
+    "batch-s-answers-to-the-wrong-calls",
+    "A client gives the answers of a batch to its calls in another order.",
+    rule=RULE,
+    suites=("together", "batches-unit", "batches-properties"),
 )
 def _batch_s_answers_to_the_wrong_calls(patch: Patch) -> None:
     add_batch = Outgoing.add_batch
@@ -152,7 +168,9 @@ def _batch_s_answers_to_the_wrong_calls(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-over-a-gap", "Calls whose numbers do not follow each other share a record.", rule=RULE,
+    "batch-over-a-gap",
+    "Calls whose numbers do not follow each other share a record.",
+    rule=RULE,
     suites=BATCHES,
 )
 def _batch_over_a_gap(patch: Patch) -> None:
@@ -170,8 +188,10 @@ def _batch_over_a_gap(patch: Patch) -> None:
 
 
 @mutation(
-    "batch-s-refusal-goes-for-the-first", "The refusal of a whole batch reaches only the first of its calls.",
-    rule=RULE, suites=("batches-unit", "together"),
+    "batch-s-refusal-goes-for-the-first",
+    "The refusal of a whole batch reaches only the first of its calls.",
+    rule=RULE,
+    suites=("batches-unit", "together"),
 )
 def _batch_s_refusal_goes_for_the_first(patch: Patch) -> None:
     def refused(
@@ -183,8 +203,10 @@ def _batch_s_refusal_goes_for_the_first(patch: Patch) -> None:
 
 
 @mutation(
-    "given-back-as-answered", "A call that goes on under the next registration counts as answered: it is not"
-    " sent again.", rule="what is not answered is sent again", suites=("batches-unit", "together"),
+    "given-back-as-answered",
+    "A call that goes on under the next registration counts as answered: it is not sent again.",
+    rule="what is not answered is sent again",
+    suites=("batches-unit", "together"),
 )
 def _given_back_as_answered(patch: Patch) -> None:
     renew = Pipeline.renew
@@ -200,8 +222,10 @@ def _given_back_as_answered(patch: Patch) -> None:
 
 
 @mutation(
-    "run-cut-keeps-its-revision", "The rest of a batch that is acknowledged in part gets the revisions of"
-    " the calls before it.", rule="pitfall 24", suites=BATCHES,
+    "run-cut-keeps-its-revision",
+    "The rest of a batch that is acknowledged in part gets the revisions of the calls before it.",
+    rule="pitfall 24",
+    suites=BATCHES,
 )
 def _run_cut_keeps_its_revision(patch: Patch) -> None:
     acknowledge = DeduplicationTable._acknowledge_runs

@@ -24,8 +24,24 @@ from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 
 __all__ = ["MUTATIONS", "PARTS", "Mutation", "Patch", "plant", "planted"]
 
-PARTS = (elections, replication, storing, sessions_and_leases, machines, freshness, levels, batches,
-         membership, slot_moves, permits, parties, key_spaces, transactions, databases, nopaxos)
+PARTS = (
+    elections,
+    replication,
+    storing,
+    sessions_and_leases,
+    machines,
+    freshness,
+    levels,
+    batches,
+    membership,
+    slot_moves,
+    permits,
+    parties,
+    key_spaces,
+    transactions,
+    databases,
+    nopaxos,
+)
 """The modules that define the bugs."""
 
 

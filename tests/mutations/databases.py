@@ -44,24 +44,30 @@ def _edit(patch: Patch, owner: type, name: str, right: str, wrong: str) -> None:
 
 
 @mutation(
-    "append-behind-any-record", "The database takes a record whatever the journal ends with.",
-    rule="rule 1 of the journal", suites=_CUT_OFF,
+    "append-behind-any-record",
+    "The database takes a record whatever the journal ends with.",
+    rule="rule 1 of the journal",
+    suites=_CUT_OFF,
 )
 def _append_behind_any_record(patch: Patch) -> None:
     _edit(patch, Server, "append", "head.seq != record.seq - 1 or head.writer != former", "False")
 
 
 @mutation(
-    "takeover-behind-unread-records", "A standby takes over behind records that its cache lacks.",
-    rule="rule 1 of the journal", suites=_SCENES,
+    "takeover-behind-unread-records",
+    "A standby takes over behind records that its cache lacks.",
+    rule="rule 1 of the journal",
+    suites=_SCENES,
 )
 def _takeover_behind_unread_records(patch: Patch) -> None:
     _edit(patch, Roles, "_take_over", " or head != last", "")
 
 
 @mutation(
-    "reads-wait-for-no-append", "The node answers reads and keepalives without an append.",
-    rule="rule 2 of the journal", suites=(*_SCENES, *_CUT_OFF),
+    "reads-wait-for-no-append",
+    "The node answers reads and keepalives without an append.",
+    rule="rule 2 of the journal",
+    suites=(*_SCENES, *_CUT_OFF),
 )
 def _reads_wait_for_no_append(patch: Patch) -> None:
     def unshared(*given: Any) -> Any:
@@ -71,24 +77,30 @@ def _reads_wait_for_no_append(patch: Patch) -> None:
 
 
 @mutation(
-    "empty-batch-counts-as-synced", "Reads in a round without writes wait only for earlier rounds.",
-    rule="rule 2 of the journal", suites=(*_SCENES, *_CUT_OFF),
+    "empty-batch-counts-as-synced",
+    "Reads in a round without writes wait only for earlier rounds.",
+    rule="rule 2 of the journal",
+    suites=(*_SCENES, *_CUT_OFF),
 )
 def _empty_batch_counts_as_synced(patch: Patch) -> None:
     patch.setattr(store_writer, "_have_reads", lambda waits: False)
 
 
 @mutation(
-    "append-proves-later-reads", "An append confirms reads that arrived while it was under way.",
-    rule="rule 2 of the journal", suites=_SCENES,
+    "append-proves-later-reads",
+    "An append confirms reads that arrived while it was under way.",
+    rule="rule 2 of the journal",
+    suites=_SCENES,
 )
 def _append_proves_later_reads(patch: Patch) -> None:
     _edit(patch, Roles, "_ship", "if asked is not None:", "if (asked := host.requested()) is not None:")
 
 
 @mutation(
-    "visible-record-counts", "After an error the writer takes visible records for durable, and appends none.",
-    rule="rule 3 of the journal", suites=_ERRORS,
+    "visible-record-counts",
+    "After an error the writer takes visible records for durable, and appends none.",
+    rule="rule 3 of the journal",
+    suites=_ERRORS,
 )
 def _visible_record_counts(patch: Patch) -> None:
     confirm = Writer.confirm
@@ -103,16 +115,20 @@ def _visible_record_counts(patch: Patch) -> None:
 
 
 @mutation(
-    "node-restarts-from-unsent-steps", "After an outage the node starts before its last steps are committed.",
-    rule="rule 3 of the journal", suites=("database-outages",),
+    "node-restarts-from-unsent-steps",
+    "After an outage the node starts before its last steps are committed.",
+    rule="rule 3 of the journal",
+    suites=("database-outages",),
 )
 def _node_restarts_from_unsent_steps(patch: Patch) -> None:
     _edit(patch, Roles, "_serve", "writer.add(store.take())", "pass")
 
 
 @mutation(
-    "writer-goes-on-behind-a-gap", "A writer that has not kept the lost records goes on without them.",
-    rule="rule 4 of the journal", suites=("database-losses",),
+    "writer-goes-on-behind-a-gap",
+    "A writer that has not kept the lost records goes on without them.",
+    rule="rule 4 of the journal",
+    suites=("database-losses",),
 )
 def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
     repair = Writer.repair
@@ -130,16 +146,20 @@ def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
 
 
 @mutation(
-    "writer-keeps-no-records", "The writer keeps no records, so it cannot repair a failover.",
-    rule="rule 4 of the journal", suites=_SCENES,
+    "writer-keeps-no-records",
+    "The writer keeps no records, so it cannot repair a failover.",
+    rule="rule 4 of the journal",
+    suites=_SCENES,
 )
 def _writer_keeps_no_records(patch: Patch) -> None:
     _edit(patch, Writer, "_acknowledge", "self._kept_bytes > self._kept_max", "self._kept")
 
 
 @mutation(
-    "takeover-after-any-failover", "A standby takes over after a failover that may have lost records.",
-    rule="rule 5 of the journal", suites=_FAILOVERS,
+    "takeover-after-any-failover",
+    "A standby takes over after a failover that may have lost records.",
+    rule="rule 5 of the journal",
+    suites=_FAILOVERS,
 )
 def _takeover_after_any_failover(patch: Patch) -> None:
     objection = journal.objection
@@ -147,48 +167,60 @@ def _takeover_after_any_failover(patch: Patch) -> None:
 
 
 @mutation(
-    "witnesses-are-ignored", "Processes serve although another has seen more than the journal has.",
-    rule="rule 5 of the journal", suites=_SCENES,
+    "witnesses-are-ignored",
+    "Processes serve although another has seen more than the journal has.",
+    rule="rule 5 of the journal",
+    suites=_SCENES,
 )
 def _witnesses_are_ignored(patch: Patch) -> None:
     swap(patch, journal, "witness", lambda look: "")
 
 
 @mutation(
-    "cut-off-node-keeps-its-clients", "A node that cannot reach the database never stops.",
-    rule="rule 6 of the journal", suites=_CUT_OFF,
+    "cut-off-node-keeps-its-clients",
+    "A node that cannot reach the database never stops.",
+    rule="rule 6 of the journal",
+    suites=_CUT_OFF,
 )
 def _cut_off_node_keeps_its_clients(patch: Patch) -> None:
     _edit(patch, Roles, "_ship", "return  #", "pass  #")
 
 
 @mutation(
-    "deposed-process-keeps-its-cache", "A deposed process follows the journal with its former cache.",
-    rule="rule 6 of the journal", suites=_CUT_OFF,
+    "deposed-process-keeps-its-cache",
+    "A deposed process follows the journal with its former cache.",
+    rule="rule 6 of the journal",
+    suites=_CUT_OFF,
 )
 def _deposed_process_keeps_its_cache(patch: Patch) -> None:
     _edit(patch, Roles, "run", "self.follower.reset()", "pass")
 
 
 @mutation(
-    "deposed-writer-keeps-trying", "A writer does not notice a takeover, and retries forever.",
-    rule="rule 6 of the journal", suites=_CUT_OFF,
+    "deposed-writer-keeps-trying",
+    "A writer does not notice a takeover, and retries forever.",
+    rule="rule 6 of the journal",
+    suites=_CUT_OFF,
 )
 def _deposed_writer_keeps_trying(patch: Patch) -> None:
     _edit(patch, Writer, "repair", 'raise Deposed("another process has taken over")', "return 0")
 
 
 @mutation(
-    "turn-frees-the-last-whole-copy", "A new copy frees all former records, before it is whole.",
-    rule="rule 7 of the journal", suites=_DEATHS,
+    "turn-frees-the-last-whole-copy",
+    "A new copy frees all former records, before it is whole.",
+    rule="rule 7 of the journal",
+    suites=_DEATHS,
 )
 def _turn_frees_the_last_whole_copy(patch: Patch) -> None:
     _edit(patch, Server, "append", "self._needed(record)", "record.seq * record.turns")
 
 
 @mutation(
-    "copy-counts-from-its-beginning", "The writer lets the database free the records before a copy that has "
-    "only begun.", rule="rule 7 of the journal", suites=_DEATHS,
+    "copy-counts-from-its-beginning",
+    "The writer lets the database free the records before a copy that has only begun.",
+    rule="rule 7 of the journal",
+    suites=_DEATHS,
 )
 def _copy_counts_from_its_beginning(patch: Patch) -> None:
     _edit(patch, Writer, "add", "is_whole = ", "is_whole = message.begins_copy or ")
@@ -198,7 +230,9 @@ def _copy_counts_from_its_beginning(patch: Patch) -> None:
 
 
 @mutation(
-    "slice-skips-a-row", "Each slice of a copy begins a row too late.", rule="a copy has the whole store",
+    "slice-skips-a-row",
+    "Each slice of a copy begins a row too late.",
+    rule="a copy has the whole store",
     suites=_CALM,
 )
 def _slice_skips_a_row(patch: Patch) -> None:
@@ -206,7 +240,9 @@ def _slice_skips_a_row(patch: Patch) -> None:
 
 
 @mutation(
-    "copy-lacks-the-notes", "A copy leaves out the notes of log time.", rule="a copy has the whole store",
+    "copy-lacks-the-notes",
+    "A copy leaves out the notes of log time.",
+    rule="a copy has the whole store",
     suites=_CALM,
 )
 def _copy_lacks_the_notes(patch: Patch) -> None:
@@ -214,8 +250,10 @@ def _copy_lacks_the_notes(patch: Patch) -> None:
 
 
 @mutation(
-    "new-cache-skips-batches-within-a-copy", "A new cache ignores the batches between a copy's slices.",
-    rule="a copy has the whole store", suites=_CALM,
+    "new-cache-skips-batches-within-a-copy",
+    "A new cache ignores the batches between a copy's slices.",
+    rule="a copy has the whole store",
+    suites=_CALM,
 )
 def _new_cache_skips_batches_within_a_copy(patch: Patch) -> None:
     write = Follower._write
@@ -228,24 +266,30 @@ def _new_cache_skips_batches_within_a_copy(patch: Patch) -> None:
 
 
 @mutation(
-    "copy-falls-behind", "A copy goes on only by the clock, however much is written meanwhile.",
-    rule="the journal stays within its bound", suites=_CALM,
+    "copy-falls-behind",
+    "A copy goes on only by the clock, however much is written meanwhile.",
+    rule="the journal stays within its bound",
+    suites=_CALM,
 )
 def _copy_falls_behind(patch: Patch) -> None:
     _edit(patch, ShippingStore, "ship", "COPIED_A_BYTE * size + credit", "credit")
 
 
 @mutation(
-    "unfinished-message-is-continued", "A follower joins a dead writer's unfinished message to the next one.",
-    rule="a message counts only once it is whole", suites=_DEATHS,
+    "unfinished-message-is-continued",
+    "A follower joins a dead writer's unfinished message to the next one.",
+    rule="a message counts only once it is whole",
+    suites=_DEATHS,
 )
 def _unfinished_message_is_continued(patch: Patch) -> None:
     _edit(patch, Follower, "_take", "self._bodies, self.has_resigned = [],", "self.has_resigned =")
 
 
 @mutation(
-    "copy-counts-before-its-last-record", "A copy counts as whole once its last message has begun.",
-    rule="a message counts only once it is whole", suites=_DEATHS,
+    "copy-counts-before-its-last-record",
+    "A copy counts as whole once its last message has begun.",
+    rule="a message counts only once it is whole",
+    suites=_DEATHS,
 )
 def _copy_counts_before_its_last_record(patch: Patch) -> None:
     _edit(patch, Writer, "add", " and at == len(bodies) - 1", "")

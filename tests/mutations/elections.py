@@ -13,9 +13,7 @@ from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import CONSENSUS, ENGINE
 
 
-@mutation(
-    "vote-before-sync", "A vote leaves before it is durable.", rule="pitfall 2", suites=CONSENSUS
-)
+@mutation("vote-before-sync", "A vote leaves before it is durable.", rule="pitfall 2", suites=CONSENSUS)
 def _vote_before_sync(patch: Patch) -> None:
     on_vote = election.on_vote
 
@@ -27,8 +25,10 @@ def _vote_before_sync(patch: Patch) -> None:
 
 
 @mutation(
-    "vote-request-before-sync", "A candidate asks for votes before its term and its own vote are durable.",
-    rule="pitfall 2", suites=CONSENSUS,
+    "vote-request-before-sync",
+    "A candidate asks for votes before its term and its own vote are durable.",
+    rule="pitfall 2",
+    suites=CONSENSUS,
 )
 def _vote_request_before_sync(patch: Patch) -> None:
     start_election = election.start_election
@@ -41,9 +41,7 @@ def _vote_request_before_sync(patch: Patch) -> None:
     swap(patch, election, "start_election", hasty)
 
 
-@mutation(
-    "vote-not-persisted", "The term is written without the vote.", rule="pitfall 2", suites=CONSENSUS
-)
+@mutation("vote-not-persisted", "The term is written without the vote.", rule="pitfall 2", suites=CONSENSUS)
 def _vote_not_persisted(patch: Patch) -> None:
     take = Replica.ready
 
@@ -57,7 +55,9 @@ def _vote_not_persisted(patch: Patch) -> None:
 
 
 @mutation(
-    "promises-before-sync", "Whatever must wait for a sync leaves at once.", rule="pitfall 2",
+    "promises-before-sync",
+    "Whatever must wait for a sync leaves at once.",
+    rule="pitfall 2",
     suites=CONSENSUS,
 )
 def _promises_before_sync(patch: Patch) -> None:
@@ -74,7 +74,9 @@ def _promises_before_sync(patch: Patch) -> None:
 
 
 @mutation(
-    "rounds-not-awaited", "The engine lets go what waits for a sync before that is done.", rule="pitfall 2",
+    "rounds-not-awaited",
+    "The engine lets go what waits for a sync before that is done.",
+    rule="pitfall 2",
     suites=ENGINE,
 )
 def _rounds_not_awaited(patch: Patch) -> None:
@@ -87,8 +89,11 @@ def _rounds_not_awaited(patch: Patch) -> None:
 
 
 @mutation(
-    "earlier-rounds-not-awaited", "A reply waits for the sync of its own round at the most, not for that of"
-    " earlier ones: any sync lets the last one go.", rule="pitfall 3", suites=ENGINE,
+    "earlier-rounds-not-awaited",
+    "A reply waits for the sync of its own round at the most, not for that of"
+    " earlier ones: any sync lets the last one go.",
+    rule="pitfall 3",
+    suites=ENGINE,
 )
 def _earlier_rounds_not_awaited(patch: Patch) -> None:
     def hasty(self: StoreWriter) -> list[Any]:
@@ -102,8 +107,10 @@ def _earlier_rounds_not_awaited(patch: Patch) -> None:
 
 
 @mutation(
-    "leader-counts-itself-unsynced", "A leader acknowledges its own entries when they are written, not when"
-    " they are durable.", rule="pitfall 2", suites=CONSENSUS,
+    "leader-counts-itself-unsynced",
+    "A leader acknowledges its own entries when they are written, not when they are durable.",
+    rule="pitfall 2",
+    suites=CONSENSUS,
 )
 def _leader_counts_itself_unsynced(patch: Patch) -> None:
     take = Replica.ready
@@ -119,8 +126,10 @@ def _leader_counts_itself_unsynced(patch: Patch) -> None:
 
 
 @mutation(
-    "notice-of-an-older-term", "Word that an entry of an earlier term is durable counts for the entry that"
-    " took its place.", rule="pitfall 4", suites=CONSENSUS,
+    "notice-of-an-older-term",
+    "Word that an entry of an earlier term is durable counts for the entry that took its place.",
+    rule="pitfall 4",
+    suites=CONSENSUS,
 )
 def _notice_of_an_older_term(patch: Patch) -> None:
     on_synced = leading.on_synced
@@ -132,16 +141,20 @@ def _notice_of_an_older_term(patch: Patch) -> None:
 
 
 @mutation(
-    "votes-for-shorter-logs", "A vote does not ask whether the candidate's log is as complete.",
-    rule="leader completeness", suites=CONSENSUS,
+    "votes-for-shorter-logs",
+    "A vote does not ask whether the candidate's log is as complete.",
+    rule="leader completeness",
+    suites=CONSENSUS,
 )
 def _votes_for_shorter_logs(patch: Patch) -> None:
     swap(patch, election, "_up_to_date", lambda s, m: True)
 
 
 @mutation(
-    "prevote-takes-the-term", "Whoever is asked for a pre-vote moves to the term that is asked about.",
-    rule="pitfall 14", suites=CONSENSUS,
+    "prevote-takes-the-term",
+    "Whoever is asked for a pre-vote moves to the term that is asked about.",
+    rule="pitfall 14",
+    suites=CONSENSUS,
 )
 def _prevote_takes_the_term(patch: Patch) -> None:
     on_pre_vote = election.on_pre_vote
@@ -155,8 +168,10 @@ def _prevote_takes_the_term(patch: Patch) -> None:
 
 
 @mutation(
-    "precandidate-keeps-its-leader", "A pre-candidate goes on refusing others for its former leader's sake.",
-    rule="pitfall 15", suites=CONSENSUS,
+    "precandidate-keeps-its-leader",
+    "A pre-candidate goes on refusing others for its former leader's sake.",
+    rule="pitfall 15",
+    suites=CONSENSUS,
 )
 def _precandidate_keeps_its_leader(patch: Patch) -> None:
     ask = election.ask_prevotes
@@ -171,8 +186,10 @@ def _precandidate_keeps_its_leader(patch: Patch) -> None:
 
 
 @mutation(
-    "campaign-before-all-is-applied", "A replica stands though a committed change of membership may not be"
-    " applied.", rule="pitfall 17", suites=CONSENSUS,
+    "campaign-before-all-is-applied",
+    "A replica stands though a committed change of membership may not be applied.",
+    rule="pitfall 17",
+    suites=CONSENSUS,
 )
 def _campaign_before_all_is_applied(patch: Patch) -> None:
     swap(patch, election, "may_campaign", lambda s: s.role != Role.LEADER and s.id in s.voters)

@@ -19,8 +19,10 @@ from tests.mutations.suites import READS, WATCHES
 
 
 @mutation(
-    "read-forgets-what-was-seen", "A client's sequential reads do not ask for state as new as it has seen.",
-    rule="for no client time goes back", suites=READS,
+    "read-forgets-what-was-seen",
+    "A client's sequential reads do not ask for state as new as it has seen.",
+    rule="for no client time goes back",
+    suites=READS,
 )
 def _read_forgets_what_was_seen(patch: Patch) -> None:
     add_requests = GroupReads.add_requests
@@ -35,8 +37,10 @@ def _read_forgets_what_was_seen(patch: Patch) -> None:
 
 
 @mutation(
-    "causal-read-ignores-the-position", "A replica serves sequential and causal reads before it has applied"
-    " what they ask for.", rule="a causal read sees its position", suites=READS,
+    "causal-read-ignores-the-position",
+    "A replica serves sequential and causal reads before it has applied what they ask for.",
+    rule="a causal read sees its position",
+    suites=READS,
 )
 def _causal_read_ignores_the_position(patch: Patch) -> None:
     due = FollowerReads.due
@@ -48,16 +52,19 @@ def _causal_read_ignores_the_position(patch: Patch) -> None:
 
 
 @mutation(
-    "stale-read-without-a-proof", "A replica serves stale reads without a proof of how old its state is.",
-    rule="who cannot prove the bound refuses", suites=READS,
+    "stale-read-without-a-proof",
+    "A replica serves stale reads without a proof of how old its state is.",
+    rule="who cannot prove the bound refuses",
+    suites=READS,
 )
 def _stale_read_without_a_proof(patch: Patch) -> None:
     patch.setattr(FollowerReads, "_is_fresh", lambda self, one: True)
 
 
 @mutation(
-    "age-from-the-proofs-arrival", "The age of a replica's state counts from the arrival of the proof, not"
-    " from when it was asked for.", rule="an age counts from the beginning of the round",
+    "age-from-the-proofs-arrival",
+    "The age of a replica's state counts from the arrival of the proof, not from when it was asked for.",
+    rule="an age counts from the beginning of the round",
     suites=("reads-unit", "far-reads", "reads"),
 )
 def _age_from_the_proofs_arrival(patch: Patch) -> None:
@@ -71,8 +78,10 @@ def _age_from_the_proofs_arrival(patch: Patch) -> None:
 
 
 @mutation(
-    "events-come-again", "A watch goes on some revisions before its last event, and takes what comes again.",
-    rule="pitfall 32", suites=WATCHES,
+    "events-come-again",
+    "A watch goes on some revisions before its last event, and takes what comes again.",
+    rule="pitfall 32",
+    suites=WATCHES,
 )
 def _events_come_again(patch: Patch) -> None:
     take = WatchStream.accept
@@ -86,24 +95,30 @@ def _events_come_again(patch: Patch) -> None:
 
 
 @mutation(
-    "watch-resumes-too-late", "A client asks for events from beyond the next one on when a watch goes on.",
-    rule="pitfall 32", suites=WATCHES,
+    "watch-resumes-too-late",
+    "A client asks for events from beyond the next one on when a watch goes on.",
+    rule="pitfall 32",
+    suites=WATCHES,
 )
 def _watch_resumes_too_late(patch: Patch) -> None:
     patch.setattr(session_watches, "revision_of", lambda mark: (mark >> 16) + 2)
 
 
 @mutation(
-    "watch-resumed-off-by-one", "A node begins a watch behind the event after the one asked for.",
-    rule="pitfall 32", suites=WATCHES,
+    "watch-resumed-off-by-one",
+    "A node begins a watch behind the event after the one asked for.",
+    rule="pitfall 32",
+    suites=WATCHES,
 )
 def _watch_resumed_off_by_one(patch: Patch) -> None:
     patch.setattr(streams, "behind", lambda revision: EVENT_ID.pack(revision + 1, 0xFFFF))
 
 
 @mutation(
-    "event-lost-on-the-way", "Of the events of a round the first is not sent, if there are more.",
-    rule="pitfall 32", suites=WATCHES,
+    "event-lost-on-the-way",
+    "Of the events of a round the first is not sent, if there are more.",
+    rule="pitfall 32",
+    suites=WATCHES,
 )
 def _event_lost_on_the_way(patch: Patch) -> None:
     whole = streams.GroupWatches._send_events
@@ -115,8 +130,10 @@ def _event_lost_on_the_way(patch: Patch) -> None:
 
 
 @mutation(
-    "marks-ahead-of-their-events", "Marks call a revision complete before its events are sent.",
-    rule="events come before the answers that they led to", suites=WATCHES,
+    "marks-ahead-of-their-events",
+    "Marks call a revision complete before its events are sent.",
+    rule="events come before the answers that they led to",
+    suites=WATCHES,
 )
 def _marks_ahead_of_their_events(patch: Patch) -> None:
     whole = streams.encode_watermarks

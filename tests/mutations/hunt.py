@@ -100,15 +100,36 @@ def _run(suite: str, mutation: str | None, seconds: float, seed: int | None = No
     if isinstance(kind, Files):
         limit = min(int(seconds) + 1, FILES_SECONDS_MAX)
         command = [
-            sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider",
-            "-p", "tests.mutations.plugin", "--mutation-seconds", str(limit), "-k", kind.words, *planted,
+            sys.executable,
+            "-m",
+            "pytest",
+            "-x",
+            "-q",
+            "-rfE",
+            "--tb=no",
+            "-p",
+            "no:cacheprovider",
+            "-p",
+            "tests.mutations.plugin",
+            "--mutation-seconds",
+            str(limit),
+            "-k",
+            kind.words,
+            *planted,
             *kind.paths,
         ]
     else:
         limit = int(seconds) + 1
         only = [] if seed is None else ["--first", str(seed), "--count", "1"]
         command = [
-            sys.executable, "-m", "tests.mutations.seeds", suite, "--seconds", str(limit), *planted, *only,
+            sys.executable,
+            "-m",
+            "tests.mutations.seeds",
+            suite,
+            "--seconds",
+            str(limit),
+            *planted,
+            *only,
         ]
     code, printed, spent = _measured(command, limit * WALL_PARTS)
     if code == 0 or code in (-signal.SIGXCPU, -signal.SIGKILL):
@@ -126,7 +147,11 @@ def _run(suite: str, mutation: str | None, seconds: float, seed: int | None = No
 def _measured(command: list[str], wall_s: float) -> tuple[int, str, float]:
     """Runs a command. Returns its exit code, output and processor time; kills it after a time limit."""
     process = subprocess.Popen(
-        command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        command,
+        cwd=ROOT,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
         env={**os.environ, "PYTHONHASHSEED": "0"},
     )
     killer = threading.Timer(wall_s, process.kill)

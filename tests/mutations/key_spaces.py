@@ -18,8 +18,10 @@ from tests.mutations.registry import Patch, mutation
 
 
 @mutation(
-    "check-ignored", "Some transactions run though another client has changed an entry that they check.",
-    rule="a transaction runs only if all its checks hold", suites=("kv-unit", "kv"),
+    "check-ignored",
+    "Some transactions run though another client has changed an entry that they check.",
+    rule="a transaction runs only if all its checks hold",
+    suites=("kv-unit", "kv"),
 )
 def _check_ignored(patch: Patch) -> None:
     check = kv_machine._check
@@ -31,16 +33,20 @@ def _check_ignored(patch: Patch) -> None:
 
 
 @mutation(
-    "removed-range-still-read", "The entries of a removed range are read until a slice has moved them.",
-    rule="a range is removed at one moment", suites=("kv-unit", "kv"),
+    "removed-range-still-read",
+    "The entries of a removed range are read until a slice has moved them.",
+    rule="a range is removed at one moment",
+    suites=("kv-unit", "kv"),
 )
 def _removed_range_still_read(patch: Patch) -> None:
     patch.setattr(kv_versions, "_holds", lambda removals, key, row, revision: True)
 
 
 @mutation(
-    "earlier-revision-too-early", "Listings of earlier revisions have some entries as they were before.",
-    rule="a revision always shows the same entries", suites=("kv-unit", "kv"),
+    "earlier-revision-too-early",
+    "Listings of earlier revisions have some entries as they were before.",
+    rule="a revision always shows the same entries",
+    suites=("kv-unit", "kv"),
 )
 def _earlier_revision_too_early(patch: Patch) -> None:
     former = kv_versions._former
@@ -52,8 +58,10 @@ def _earlier_revision_too_early(patch: Patch) -> None:
 
 
 @mutation(
-    "entries-outlive-their-lease", "Some leases end without their entries.",
-    rule="what a session holds ends with it", suites=("kv-lease",),
+    "entries-outlive-their-lease",
+    "Some leases end without their entries.",
+    rule="what a session holds ends with it",
+    suites=("kv-lease",),
 )
 def _entries_outlive_their_lease(patch: Patch) -> None:
     remove = kv_leases._remove_entries
@@ -65,8 +73,10 @@ def _entries_outlive_their_lease(patch: Patch) -> None:
 
 
 @mutation(
-    "etcd-check-ignored", "Some transactions of etcd's clients run though one of their checks fails.",
-    rule="a transaction runs only if all its checks hold", suites=("etcd-unit", "etcd"),
+    "etcd-check-ignored",
+    "Some transactions of etcd's clients run though one of their checks fails.",
+    rule="a transaction runs only if all its checks hold",
+    suites=("etcd-unit", "etcd"),
 )
 def _etcd_check_ignored(patch: Patch) -> None:
     holds = etcd_transactions.holds
@@ -78,8 +88,10 @@ def _etcd_check_ignored(patch: Patch) -> None:
 
 
 @mutation(
-    "etcd-revision-maps-one-too-early", "Some revisions of etcd's clients are read as the one before.",
-    rule="a revision always shows the same entries", suites=("etcd-unit", "etcd"),
+    "etcd-revision-maps-one-too-early",
+    "Some revisions of etcd's clients are read as the one before.",
+    rule="a revision always shows the same entries",
+    suites=("etcd-unit", "etcd"),
 )
 def _etcd_revision_too_early(patch: Patch) -> None:
     at = etcd_revisions._at
@@ -91,8 +103,10 @@ def _etcd_revision_too_early(patch: Patch) -> None:
 
 
 @mutation(
-    "etcd-lease-not-renewed", "Some renewed leases of etcd's clients end as if they had not been renewed.",
-    rule="a lease ends when its time is over", suites=("etcd-unit",),
+    "etcd-lease-not-renewed",
+    "Some renewed leases of etcd's clients end as if they had not been renewed.",
+    rule="a lease ends when its time is over",
+    suites=("etcd-unit",),
 )
 def _etcd_lease_ends_early(patch: Patch) -> None:
     renew = etcd_leases.renew

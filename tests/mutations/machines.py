@@ -35,7 +35,9 @@ from tests.mutations.suites import MACHINES
 
 
 @mutation(
-    "replicas-differ", "A machine writes a row on every fiftieth of its own calls.", rule="pitfall 22",
+    "replicas-differ",
+    "A machine writes a row on every fiftieth of its own calls.",
+    rule="pitfall 22",
     suites=(*MACHINES, "counter"),
 )
 def _replicas_differ(patch: Patch) -> None:
@@ -53,8 +55,10 @@ def _replicas_differ(patch: Patch) -> None:
 
 
 @mutation(
-    "timers-in-another-order", "On some replicas timers that are due together fire in the reverse order.",
-    rule="pitfall 22", suites=(*MACHINES, "timers", "presence"),
+    "timers-in-another-order",
+    "On some replicas timers that are due together fire in the reverse order.",
+    rule="pitfall 22",
+    suites=(*MACHINES, "timers", "presence"),
 )
 def _timers_in_another_order(patch: Patch) -> None:
     begin, due = Timers.__init__, Timers.due
@@ -77,8 +81,10 @@ def _timers_in_another_order(patch: Patch) -> None:
 
 
 @mutation(
-    "timers-by-ones-own-clock", "Some replicas fire timers by a clock that runs ahead of the log's time.",
-    rule="pitfall 22", suites=(*MACHINES, "timers", "presence"),
+    "timers-by-ones-own-clock",
+    "Some replicas fire timers by a clock that runs ahead of the log's time.",
+    rule="pitfall 22",
+    suites=(*MACHINES, "timers", "presence"),
 )
 def _timers_by_ones_own_clock(patch: Patch) -> None:
     begin, due = Timers.__init__, Timers.due
@@ -99,12 +105,20 @@ def _timers_by_ones_own_clock(patch: Patch) -> None:
 
 
 @mutation(
-    "token-of-the-asking-command", "A fencing token is the revision of the command that asked, not of the one"
-    " that granted.", rule="pitfall 29", suites=(*MACHINES, "lock"),
+    "token-of-the-asking-command",
+    "A fencing token is the revision of the command that asked, not of the one that granted.",
+    rule="pitfall 29",
+    suites=(*MACHINES, "lock"),
 )
 def _token_of_the_asking_command(patch: Patch) -> None:
     def grant(
-        self: Locks, ctx: Context, name: bytes, former: int, session: int, served: int, waiting: int,
+        self: Locks,
+        ctx: Context,
+        name: bytes,
+        former: int,
+        session: int,
+        served: int,
+        waiting: int,
         delay_ms: int,
     ) -> bytes:
         data = U64.pack(served)
@@ -117,8 +131,10 @@ def _token_of_the_asking_command(patch: Patch) -> None:
 
 
 @mutation(
-    "granted-twice-at-withdrawal", "A waiter that withdraws has the lock passed on, though it is held.",
-    rule="a waiter that is withdrawn gives nothing back", suites=(*MACHINES, "lock"),
+    "granted-twice-at-withdrawal",
+    "A waiter that withdraws has the lock passed on, though it is held.",
+    rule="a waiter that is withdrawn gives nothing back",
+    suites=(*MACHINES, "lock"),
 )
 def _granted_twice_at_withdrawal(patch: Patch) -> None:
     def withdraw(self: Locks, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
@@ -139,27 +155,34 @@ def _granted_twice_at_withdrawal(patch: Patch) -> None:
 
 
 @mutation(
-    "grant-kept-at-withdrawal", "A grant whose caller was cancelled is not given back.",
-    rule="a withdrawn grant is given back", suites=(*MACHINES, "lock"),
+    "grant-kept-at-withdrawal",
+    "A grant whose caller was cancelled is not given back.",
+    rule="a withdrawn grant is given back",
+    suites=(*MACHINES, "lock"),
 )
 def _grant_kept_at_withdrawal(patch: Patch) -> None:
     withdraw = Locks.withdraw
     patch.setattr(
-        Locks, "withdraw",
+        Locks,
+        "withdraw",
         lambda self, ctx, waiter, granted: OK if granted is not None else withdraw(self, ctx, waiter, None),
     )
 
 
 @mutation(
-    "session-end-wakes-nobody", "A lock whose holder's session ended is passed on to nobody.",
-    rule="pitfall 28", suites=(*MACHINES, "lock-clients"),
+    "session-end-wakes-nobody",
+    "A lock whose holder's session ended is passed on to nobody.",
+    rule="pitfall 28",
+    suites=(*MACHINES, "lock-clients"),
 )
 def _session_end_wakes_nobody(patch: Patch) -> None:
     patch.setattr(LockMachine, "session_ended", lambda self, ctx, session: True)
 
 
 @mutation(
-    "leader-outlives-its-session", "An elected leader stays when its session ends.", rule="pitfall 28",
+    "leader-outlives-its-session",
+    "An elected leader stays when its session ends.",
+    rule="pitfall 28",
     suites=(*MACHINES, "election"),
 )
 def _leader_outlives_its_session(patch: Patch) -> None:
@@ -167,8 +190,10 @@ def _leader_outlives_its_session(patch: Patch) -> None:
 
 
 @mutation(
-    "entries-outlive-their-sessions", "A map's entries that are bound to a session stay when it ends.",
-    rule="pitfall 28", suites=(*MACHINES, "presence-clients"),
+    "entries-outlive-their-sessions",
+    "A map's entries that are bound to a session stay when it ends.",
+    rule="pitfall 28",
+    suites=(*MACHINES, "presence-clients"),
 )
 def _entries_outlive_their_sessions(patch: Patch) -> None:
     patch.setattr(entries, "is_void", lambda view, row: False)
@@ -176,8 +201,10 @@ def _entries_outlive_their_sessions(patch: Patch) -> None:
 
 
 @mutation(
-    "element-delivered-and-kept", "Some elements of a queue are delivered and stay in it.",
-    rule="an element is delivered once", suites=(*MACHINES, "queue"),
+    "element-delivered-and-kept",
+    "Some elements of a queue are delivered and stay in it.",
+    rule="an element is delivered once",
+    suites=(*MACHINES, "queue"),
 )
 def _element_delivered_and_kept(patch: Patch) -> None:
     shift = queueops._shift
@@ -193,16 +220,20 @@ def _element_delivered_and_kept(patch: Patch) -> None:
 
 
 @mutation(
-    "element-not-put-back", "An element whose taker was cancelled does not go back into its queue.",
-    rule="a withdrawn grant is given back", suites=(*MACHINES, "queue"),
+    "element-not-put-back",
+    "An element whose taker was cancelled does not go back into its queue.",
+    rule="a withdrawn grant is given back",
+    suites=(*MACHINES, "queue"),
 )
 def _element_not_put_back(patch: Patch) -> None:
     patch.setattr(QueueMachine, "_put_back", lambda self, ctx, index, value: None)
 
 
 @mutation(
-    "queue-over-its-bound", "A queue takes one element more than its capacity.",
-    rule="an offer to a full queue changes nothing", suites=(*MACHINES, "bounded"),
+    "queue-over-its-bound",
+    "A queue takes one element more than its capacity.",
+    rule="an offer to a full queue changes nothing",
+    suites=(*MACHINES, "bounded"),
 )
 def _queue_over_its_bound(patch: Patch) -> None:
     offer = queueops._offer
@@ -221,8 +252,10 @@ def _queue_over_its_bound(patch: Patch) -> None:
 
 
 @mutation(
-    "queue-full-for-good", "A queue that was once full counts elements that were taken since.",
-    rule="an offer finds the room that is there", suites=(*MACHINES, "bounded"),
+    "queue-full-for-good",
+    "A queue that was once full counts elements that were taken since.",
+    rule="an offer finds the room that is there",
+    suites=(*MACHINES, "bounded"),
 )
 def _queue_full_for_good(patch: Patch) -> None:
     offer = queueops._offer
@@ -237,8 +270,10 @@ def _queue_full_for_good(patch: Patch) -> None:
 
 
 @mutation(
-    "task-finished-by-a-former-worker", "A worker that lost a task can still complete it.",
-    rule="only the worker that has a task finishes it", suites=("work_queue",),
+    "task-finished-by-a-former-worker",
+    "A worker that lost a task can still complete it.",
+    rule="only the worker that has a task finishes it",
+    suites=("work_queue",),
 )
 def _task_finished_by_a_former_worker(patch: Patch) -> None:
     finish = workops._finish
@@ -254,16 +289,20 @@ def _task_finished_by_a_former_worker(patch: Patch) -> None:
 
 
 @mutation(
-    "task-lost-with-its-worker", "The tasks of a worker whose session ended are given to no other.",
-    rule="pitfall 28", suites=("work_queue",),
+    "task-lost-with-its-worker",
+    "The tasks of a worker whose session ended are given to no other.",
+    rule="pitfall 28",
+    suites=("work_queue",),
 )
 def _task_lost_with_its_worker(patch: Patch) -> None:
     patch.setattr(WorkQueueMachine, "session_ended", lambda self, ctx, session: True)
 
 
 @mutation(
-    "entries-removed-untold", "A log does not say that it removed entries before a consumer read them.",
-    rule="a consumer is told what it missed", suites=("retention",),
+    "entries-removed-untold",
+    "A log does not say that it removed entries before a consumer read them.",
+    rule="a consumer is told what it missed",
+    suites=("retention",),
 )
 def _entries_removed_untold(patch: Patch) -> None:
     read = logops._read
@@ -276,8 +315,10 @@ def _entries_removed_untold(patch: Patch) -> None:
 
 
 @mutation(
-    "condition-not-looked-at", "Some conditional writes of a map take effect whatever the value is.",
-    rule="linearizability", suites=("machines-unit", "conditions"),
+    "condition-not-looked-at",
+    "Some conditional writes of a map take effect whatever the value is.",
+    rule="linearizability",
+    suites=("machines-unit", "conditions"),
 )
 def _condition_not_looked_at(patch: Patch) -> None:
     compare_and_set = mapops._compare_and_set
@@ -292,8 +333,10 @@ def _condition_not_looked_at(patch: Patch) -> None:
 
 
 @mutation(
-    "absence-not-looked-at", "Some puts that ask for absence overwrite an entry of a map.",
-    rule="linearizability", suites=(*MACHINES, "conditions"),
+    "absence-not-looked-at",
+    "Some puts that ask for absence overwrite an entry of a map.",
+    rule="linearizability",
+    suites=(*MACHINES, "conditions"),
 )
 def _absence_not_looked_at(patch: Patch) -> None:
     put = mapops._put
@@ -307,8 +350,10 @@ def _absence_not_looked_at(patch: Patch) -> None:
 
 
 @mutation(
-    "previous-is-the-new-one", "Setting a value returns the new value as the previous one.",
-    rule="linearizability", suites=(*MACHINES, "conditions"),
+    "previous-is-the-new-one",
+    "Setting a value returns the new value as the previous one.",
+    rule="linearizability",
+    suites=(*MACHINES, "conditions"),
 )
 def _previous_is_the_new_one(patch: Patch) -> None:
     put = value_machine._set
@@ -322,8 +367,10 @@ def _previous_is_the_new_one(patch: Patch) -> None:
 
 
 @mutation(
-    "counter-compares-with-zero", "A counter's compare-and-set finds any number equal to 0.",
-    rule="linearizability", suites=(*MACHINES, "conditions"),
+    "counter-compares-with-zero",
+    "A counter's compare-and-set finds any number equal to 0.",
+    rule="linearizability",
+    suites=(*MACHINES, "conditions"),
 )
 def _counter_compares_with_zero(patch: Patch) -> None:
     apply = CounterMachine.apply
@@ -337,8 +384,10 @@ def _counter_compares_with_zero(patch: Patch) -> None:
 
 
 @mutation(
-    "addition-nobody-is-told-of", "Some additions to a set are answered as if the element had been there.",
-    rule="linearizability", suites=(*MACHINES, "set"),
+    "addition-nobody-is-told-of",
+    "Some additions to a set are answered as if the element had been there.",
+    rule="linearizability",
+    suites=(*MACHINES, "set"),
 )
 def _addition_nobody_is_told_of(patch: Patch) -> None:
     put = set_machine._put
@@ -350,8 +399,10 @@ def _addition_nobody_is_told_of(patch: Patch) -> None:
 
 
 @mutation(
-    "rank-of-another-number", "A counter map ranks some keys by a number that they do not have.",
-    rule="listings by key and by number agree", suites=("keyed-unit", "counter-map"),
+    "rank-of-another-number",
+    "A counter map ranks some keys by a number that they do not have.",
+    rule="listings by key and by number agree",
+    suites=("keyed-unit", "counter-map"),
 )
 def _rank_of_another_number(patch: Patch) -> None:
     rank = counter_map_machine._rank
@@ -363,8 +414,10 @@ def _rank_of_another_number(patch: Patch) -> None:
 
 
 @mutation(
-    "emptied-key-keeps-values", "A key of a multimap that is used again has the values that were removed.",
-    rule="linearizability", suites=("keyed-unit", "multimap"),
+    "emptied-key-keeps-values",
+    "A key of a multimap that is used again has the values that were removed.",
+    rule="linearizability",
+    suites=("keyed-unit", "multimap"),
 )
 def _emptied_key_keeps_values(patch: Patch) -> None:
     patch.setattr(multimap_machine, "_sweep", lambda ctx, at, until: None)
@@ -375,16 +428,20 @@ def _emptied_key_keeps_values(patch: Patch) -> None:
 
 
 @mutation(
-    "appended-in-the-place-of-another", "Numbers of generated keys come again once their entries are gone.",
-    rule="generated keys only grow", suites=("sorted-unit", "appended"),
+    "appended-in-the-place-of-another",
+    "Numbers of generated keys come again once their entries are gone.",
+    rule="generated keys only grow",
+    suites=("sorted-unit", "appended"),
 )
 def _appended_in_the_place_of_another(patch: Patch) -> None:
     patch.setattr(sorted_entries, "_last_number", lambda view: 0)
 
 
 @mutation(
-    "second-popped-first", "A pop removes the second entry on some revisions.",
-    rule="linearizability", suites=("sorted-unit", "sorted-set", "sorted-map"),
+    "second-popped-first",
+    "A pop removes the second entry on some revisions.",
+    rule="linearizability",
+    suites=("sorted-unit", "sorted-set", "sorted-map"),
 )
 def _second_popped_first(patch: Patch) -> None:
     pop = sorted_entries._pop
@@ -399,16 +456,20 @@ def _second_popped_first(patch: Patch) -> None:
 
 
 @mutation(
-    "node-without-its-parent", "A node with children is removed alone, and leaves them behind.",
-    rule="every node has a parent", suites=("tree-unit", "tree"),
+    "node-without-its-parent",
+    "A node with children is removed alone, and leaves them behind.",
+    rule="every node has a parent",
+    suites=("tree-unit", "tree"),
 )
 def _node_without_its_parent(patch: Patch) -> None:
     patch.setattr(tree_machine, "behind", lambda path: path)
 
 
 @mutation(
-    "name-free-too-early", "A name is free before every partition of its primitive is deleted.",
-    rule="a name is free once every partition has logged the deletion", suites=(*MACHINES, "names"),
+    "name-free-too-early",
+    "A name is free before every partition of its primitive is deleted.",
+    rule="a name is free once every partition has logged the deletion",
+    suites=(*MACHINES, "names"),
 )
 def _name_free_too_early(patch: Patch) -> None:
     send = Deletions._send
@@ -422,15 +483,19 @@ def _name_free_too_early(patch: Patch) -> None:
 
 
 @mutation(
-    "namesake-begins-below", "The partitions of a new map go on with whatever revisions their groups have.",
-    rule="a key's revisions and tokens grow over deletions", suites=(*MACHINES, "tokens"),
+    "namesake-begins-below",
+    "The partitions of a new map go on with whatever revisions their groups have.",
+    rule="a key's revisions and tokens grow over deletions",
+    suites=(*MACHINES, "tokens"),
 )
 def _namesake_begins_below(patch: Patch) -> None:
     patch.setattr(applier, "LEVEL_OF_SUCCESSION", LEVEL + 1)
 
 
 @mutation(
-    "partition-stays", "A partition that is deleted stays open.", rule="a deleted partition is gone",
+    "partition-stays",
+    "A partition that is deleted stays open.",
+    rule="a deleted partition is gone",
     suites=(*MACHINES, "names"),
 )
 def _partition_stays(patch: Patch) -> None:
@@ -438,8 +503,10 @@ def _partition_stays(patch: Patch) -> None:
 
 
 @mutation(
-    "deletion-nobody-takes-up", "A deletion whose leader is gone is gone on with by nobody.",
-    rule="a leader that follows goes on with deletions", suites=(*MACHINES, "names"),
+    "deletion-nobody-takes-up",
+    "A deletion whose leader is gone is gone on with by nobody.",
+    rule="a leader that follows goes on with deletions",
+    suites=(*MACHINES, "names"),
 )
 def _deletion_nobody_takes_up(patch: Patch) -> None:
     patch.setattr(Deleting, "_goes_on", lambda self, payload: False)

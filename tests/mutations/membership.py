@@ -18,8 +18,10 @@ from tests.mutations.suites import MEMBERS
 
 
 @mutation(
-    "learner-counted", "Learners count towards the voters' majority when an entry is committed.",
-    rule="pitfall 18", suites=MEMBERS,
+    "learner-counted",
+    "Learners count towards the voters' majority when an entry is committed.",
+    rule="pitfall 18",
+    suites=MEMBERS,
 )
 def _learner_counted(patch: Patch) -> None:
     def generous(s: State) -> None:
@@ -32,8 +34,10 @@ def _learner_counted(patch: Patch) -> None:
 
 
 @mutation(
-    "joint-membership-skipped", "Voters are replaced in one step, without a joint membership.",
-    rule="pitfall 17", suites=MEMBERS,
+    "joint-membership-skipped",
+    "Voters are replaced in one step, without a joint membership.",
+    rule="pitfall 17",
+    suites=MEMBERS,
 )
 def _joint_membership_skipped(patch: Patch) -> None:
     honest = steps.next_membership
@@ -48,8 +52,10 @@ def _joint_membership_skipped(patch: Patch) -> None:
 
 
 @mutation(
-    "removed-replica-votes", "A node keeps a replica that was removed from its group, and it goes on voting.",
-    rule="pitfall 35", suites=MEMBERS,
+    "removed-replica-votes",
+    "A node keeps a replica that was removed from its group, and it goes on voting.",
+    rule="pitfall 35",
+    suites=MEMBERS,
 )
 def _removed_replica_votes(patch: Patch) -> None:
     def keep(self: Replicas, driver: object, identity: ReplicaIdentity) -> None:
@@ -61,7 +67,8 @@ def _removed_replica_votes(patch: Patch) -> None:
 @mutation(
     "destroyed-before-known",
     "Replicas are destroyed before a majority of the new voters knows the new membership.",
-    rule="pitfall 35", suites=MEMBERS,
+    rule="pitfall 35",
+    suites=MEMBERS,
 )
 def _destroyed_before_known(patch: Patch) -> None:
     patch.setattr(Replica, "spread_membership", lambda self: True)

@@ -13,7 +13,9 @@ from tests.mutations.suites import NOPAXOS
 
 
 @mutation(
-    "logged-before-sync", "A NOPaxos replica answers before its sync, as in the paper.", rule="pitfall 2",
+    "logged-before-sync",
+    "A NOPaxos replica answers before its sync, as in the paper.",
+    rule="pitfall 2",
     suites=NOPAXOS,
 )
 def _logged_before_sync(patch: Patch) -> None:
@@ -28,8 +30,10 @@ def _logged_before_sync(patch: Patch) -> None:
 
 
 @mutation(
-    "no-op-not-agreed", "The leader counts a follower that has the sequencer's entry in the slot of a no-op.",
-    rule="a majority has each no-op", suites=NOPAXOS,
+    "no-op-not-agreed",
+    "The leader counts a follower that has the sequencer's entry in the slot of a no-op.",
+    rule="a majority has each no-op",
+    suites=NOPAXOS,
 )
 def _no_op_not_agreed(patch: Patch) -> None:
     on_logged = syncing.on_logged
@@ -43,8 +47,10 @@ def _no_op_not_agreed(patch: Patch) -> None:
 
 
 @mutation(
-    "no-op-replaces-nothing", "A follower keeps the sequencer's entry in the slot of a no-op.",
-    rule="a majority has each no-op", suites=NOPAXOS,
+    "no-op-replaces-nothing",
+    "A follower keeps the sequencer's entry in the slot of a no-op.",
+    rule="a majority has each no-op",
+    suites=NOPAXOS,
 )
 def _no_op_replaces_nothing(patch: Patch) -> None:
     adopt = state.adopt
@@ -58,8 +64,10 @@ def _no_op_replaces_nothing(patch: Patch) -> None:
 
 
 @mutation(
-    "tickets-not-checked", "A follower logs what the sequencer sends, whatever its ticket.",
-    rule="proposals take effect once, in order", suites=NOPAXOS,
+    "tickets-not-checked",
+    "A follower logs what the sequencer sends, whatever its ticket.",
+    rule="proposals take effect once, in order",
+    suites=NOPAXOS,
 )
 def _tickets_not_checked(patch: Patch) -> None:
     def careless(s: State) -> None:
@@ -71,7 +79,9 @@ def _tickets_not_checked(patch: Patch) -> None:
 
 
 @mutation(
-    "logs-not-merged", "A NOPaxos candidate leads with its own log.", rule="leader completeness",
+    "logs-not-merged",
+    "A NOPaxos candidate leads with its own log.",
+    rule="leader completeness",
     suites=NOPAXOS,
 )
 def _logs_not_merged(patch: Patch) -> None:
@@ -79,8 +89,10 @@ def _logs_not_merged(patch: Patch) -> None:
 
 
 @mutation(
-    "longest-log-ignored", "A candidate merges logs only up to their last firm slot.",
-    rule="leader completeness", suites=NOPAXOS,
+    "longest-log-ignored",
+    "A candidate merges logs only up to their last firm slot.",
+    rule="leader completeness",
+    suites=NOPAXOS,
 )
 def _longest_log_ignored(patch: Patch) -> None:
     next_source = views._next_source
@@ -93,8 +105,10 @@ def _longest_log_ignored(patch: Patch) -> None:
 
 
 @mutation(
-    "no-ops-shift-answers", "A leader looks for requests at their entry's slot, which no-ops have moved.",
-    rule="each request gets its own answer", suites=NOPAXOS[1:],
+    "no-ops-shift-answers",
+    "A leader looks for requests at their entry's slot, which no-ops have moved.",
+    rule="each request gets its own answer",
+    suites=NOPAXOS[1:],
 )
 def _no_ops_shift_answers(patch: Patch) -> None:
     patch.setattr(Waiters, "pop", lambda self, index: self._entries.pop(index, None))

@@ -18,7 +18,9 @@ from tests.mutations.registry import Patch, mutation
 
 
 @mutation(
-    "member-outlives-its-session", "A member stays in its group when its session ends.", rule="pitfall 28",
+    "member-outlives-its-session",
+    "A member stays in its group when its session ends.",
+    rule="pitfall 28",
     suites=("parties-unit", "group"),
 )
 def _member_outlives_its_session(patch: Patch) -> None:
@@ -26,8 +28,10 @@ def _member_outlives_its_session(patch: Patch) -> None:
 
 
 @mutation(
-    "reply-of-another-member", "Some senders get a reply before a member has acknowledged the message.",
-    rule="a sender gets the reply of the member that handled its message", suites=("parties-unit", "group"),
+    "reply-of-another-member",
+    "Some senders get a reply before a member has acknowledged the message.",
+    rule="a sender gets the reply of the member that handled its message",
+    suites=("parties-unit", "group"),
 )
 def _reply_of_another_member(patch: Patch) -> None:
     take = group_machine._take
@@ -43,8 +47,10 @@ def _reply_of_another_member(patch: Patch) -> None:
 
 
 @mutation(
-    "latch-opens-early", "A latch opens when one more client has to count down.",
-    rule="nobody passes a latch before its count is 0", suites=("parties-unit", "latch"),
+    "latch-opens-early",
+    "A latch opens when one more client has to count down.",
+    rule="nobody passes a latch before its count is 0",
+    suites=("parties-unit", "latch"),
 )
 def _latch_opens_early(patch: Patch) -> None:
     put = latch_machine._set
@@ -58,8 +64,10 @@ def _latch_opens_early(patch: Patch) -> None:
 
 
 @mutation(
-    "barrier-opens-early", "A barrier opens when one party is missing.",
-    rule="nobody passes a barrier before all parties have come", suites=("parties-unit", "barrier"),
+    "barrier-opens-early",
+    "A barrier opens when one party is missing.",
+    rule="nobody passes a barrier before all parties have come",
+    suites=("parties-unit", "barrier"),
 )
 def _barrier_opens_early(patch: Patch) -> None:
     needed = barrier_machine._needed
@@ -67,7 +75,9 @@ def _barrier_opens_early(patch: Patch) -> None:
 
 
 @mutation(
-    "ids-given-twice", "The last id of some blocks is also the first of the next one.", rule="ids are unique",
+    "ids-given-twice",
+    "The last id of some blocks is also the first of the next one.",
+    rule="ids are unique",
     suites=("parties-unit", "id_generator"),
 )
 def _ids_given_twice(patch: Patch) -> None:

@@ -8,8 +8,10 @@ from tests.mutations.registry import Patch, mutation
 
 
 @mutation(
-    "permits-from-nowhere", "A request that has to wait is sometimes granted at once.",
-    rule="no more permits are held than there are", suites=("permits-unit", "semaphore"),
+    "permits-from-nowhere",
+    "A request that has to wait is sometimes granted at once.",
+    rule="no more permits are held than there are",
+    suites=("permits-unit", "semaphore"),
 )
 def _permits_from_nowhere(patch: Patch) -> None:
     acquire = Permits.acquire
@@ -28,8 +30,10 @@ def _permits_from_nowhere(patch: Patch) -> None:
 
 
 @mutation(
-    "downgrade-releases", "A writer that wants to go on reading loses the lock.",
-    rule="no writer gets a lock that is downgraded", suites=("permits-unit", "read-write-lock"),
+    "downgrade-releases",
+    "A writer that wants to go on reading loses the lock.",
+    rule="no writer gets a lock that is downgraded",
+    suites=("permits-unit", "read-write-lock"),
 )
 def _downgrade_releases(patch: Patch) -> None:
     release = Permits.release
@@ -41,8 +45,10 @@ def _downgrade_releases(patch: Patch) -> None:
 
 
 @mutation(
-    "withdrawn-request-still-blocks", "Requests behind one that is withdrawn wait for the next release.",
-    rule="a waiter that withdraws leaves nothing behind", suites=("permits-unit", "semaphore"),
+    "withdrawn-request-still-blocks",
+    "Requests behind one that is withdrawn wait for the next release.",
+    rule="a waiter that withdraws leaves nothing behind",
+    suites=("permits-unit", "semaphore"),
 )
 def _withdrawn_request_still_blocks(patch: Patch) -> None:
     withdraw = Permits.withdraw

@@ -68,10 +68,22 @@ def is_noticed(row: Row) -> bool:
     test = _TEST.search(row.what)
     if test is None:
         return False
-    code = pytest.main([
-        "-x", "-q", "--tb=no", "-p", "no:cacheprovider", "-p", "tests.mutations.plugin",
-        "--mutation", row.name, "-k", f"{test[1]} and ({suite.words})", *_files_with(test[1], suite),
-    ])
+    code = pytest.main(
+        [
+            "-x",
+            "-q",
+            "--tb=no",
+            "-p",
+            "no:cacheprovider",
+            "-p",
+            "tests.mutations.plugin",
+            "--mutation",
+            row.name,
+            "-k",
+            f"{test[1]} and ({suite.words})",
+            *_files_with(test[1], suite),
+        ]
+    )
     return code == pytest.ExitCode.TESTS_FAILED
 
 

@@ -17,8 +17,10 @@ from tests.simulation.bare_replicas import BareHost
 
 
 @mutation(
-    "commit-by-counting-an-old-term", "A leader commits entries of earlier terms by counting replicas.",
-    rule="pitfall 1", suites=CONSENSUS,
+    "commit-by-counting-an-old-term",
+    "A leader commits entries of earlier terms by counting replicas.",
+    rule="pitfall 1",
+    suites=CONSENSUS,
 )
 def _commit_by_counting_an_old_term(patch: Patch) -> None:
     def counting(s: State) -> None:
@@ -30,7 +32,9 @@ def _commit_by_counting_an_old_term(patch: Patch) -> None:
 
 
 @mutation(
-    "readindex-context-reused", "ReadIndex rounds have the same context time and again.", rule="pitfall 5",
+    "readindex-context-reused",
+    "ReadIndex rounds have the same context time and again.",
+    rule="pitfall 5",
     suites=CONSENSUS,
 )
 def _readindex_context_reused(patch: Patch) -> None:
@@ -44,8 +48,10 @@ def _readindex_context_reused(patch: Patch) -> None:
 
 
 @mutation(
-    "readindex-before-own-commit", "A leader takes its commit index for the group's before an entry of its"
-    " own term is committed.", rule="pitfall 6", suites=CONSENSUS,
+    "readindex-before-own-commit",
+    "A leader takes its commit index for the group's before an entry of its own term is committed.",
+    rule="pitfall 6",
+    suites=CONSENSUS,
 )
 def _readindex_before_own_commit(patch: Patch) -> None:
     begin = leading.begin_reads
@@ -59,8 +65,10 @@ def _readindex_before_own_commit(patch: Patch) -> None:
 
 
 @mutation(
-    "readindex-without-a-quorum", "A leader answers a ReadIndex round without asking whether it still leads.",
-    rule="pitfall 6", suites=(*CONSENSUS, "deposed"),
+    "readindex-without-a-quorum",
+    "A leader answers a ReadIndex round without asking whether it still leads.",
+    rule="pitfall 6",
+    suites=(*CONSENSUS, "deposed"),
 )
 def _readindex_without_a_quorum(patch: Patch) -> None:
     begin = ReadRounds.begin
@@ -83,7 +91,9 @@ def _cut_at_its_end(s: State, entries: Sequence[Entry]) -> None:
 
 
 @mutation(
-    "truncation-without-conflict", "A message that ends before the log does cuts it off.", rule="pitfall 9",
+    "truncation-without-conflict",
+    "A message that ends before the log does cuts it off.",
+    rule="pitfall 9",
     suites=CONSENSUS,
 )
 def _truncation_without_conflict(patch: Patch) -> None:
@@ -91,7 +101,9 @@ def _truncation_without_conflict(patch: Patch) -> None:
 
 
 @mutation(
-    "truncation-below-commit", "A message that was overtaken rewrites what is committed.", rule="pitfall 9",
+    "truncation-below-commit",
+    "A message that was overtaken rewrites what is committed.",
+    rule="pitfall 9",
     suites=CONSENSUS,
 )
 def _truncation_below_commit(patch: Patch) -> None:
@@ -106,8 +118,10 @@ def _truncation_below_commit(patch: Patch) -> None:
 
 
 @mutation(
-    "follower-commits-all-it-is-told", "A follower takes the leader's commit index beyond what a message"
-    " shows to be equal.", rule="pitfall 11", suites=CONSENSUS,
+    "follower-commits-all-it-is-told",
+    "A follower takes the leader's commit index beyond what a message shows to be equal.",
+    rule="pitfall 11",
+    suites=CONSENSUS,
 )
 def _follower_commits_all_it_is_told(patch: Patch) -> None:
     on_append = following.on_append
@@ -122,21 +136,28 @@ def _follower_commits_all_it_is_told(patch: Patch) -> None:
 
 
 @mutation(
-    "heartbeat-commit-not-capped", "A heartbeat carries the commit index beyond what the follower is known to"
-    " have.", rule="pitfall 11", suites=CONSENSUS,
+    "heartbeat-commit-not-capped",
+    "A heartbeat carries the commit index beyond what the follower is known to have.",
+    rule="pitfall 11",
+    suites=CONSENSUS,
 )
 def _heartbeat_commit_not_capped(patch: Patch) -> None:
     def uncapped(s: State, p: Any, context: int) -> None:
-        leading.send(s, Message(
-            MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=s.commit, context=context, clock=s.clock,
-        ))
+        leading.send(
+            s,
+            Message(
+                MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=s.commit, context=context, clock=s.clock
+            ),
+        )
 
     swap(patch, leading, "_heartbeat", uncapped)
 
 
 @mutation(
-    "back-off-by-one", "A leader looks for the place where logs meet one entry at a time.",
-    rule="pitfall 12", suites=CONSENSUS,
+    "back-off-by-one",
+    "A leader looks for the place where logs meet one entry at a time.",
+    rule="pitfall 12",
+    suites=CONSENSUS,
 )
 def _back_off_by_one(patch: Patch) -> None:
     def slow(s: State, p: Any, m: Message) -> None:
@@ -149,15 +170,19 @@ def _back_off_by_one(patch: Patch) -> None:
 
 
 @mutation(
-    "lost-window-not-found-out", "A leader whose window is full of lost messages waits for ever.",
-    rule="pitfall 13", suites=CONSENSUS,
+    "lost-window-not-found-out",
+    "A leader whose window is full of lost messages waits for ever.",
+    rule="pitfall 13",
+    suites=CONSENSUS,
 )
 def _lost_window_not_found_out(patch: Patch) -> None:
     swap(patch, leading, "_check_window", lambda s, p: None)
 
 
 @mutation(
-    "entries-never-arrive", "Replica 1 never takes an entry from another one.", rule="pitfall 13",
+    "entries-never-arrive",
+    "Replica 1 never takes an entry from another one.",
+    rule="pitfall 13",
     suites=CONSENSUS,
 )
 def _entries_never_arrive(patch: Patch) -> None:
@@ -171,8 +196,10 @@ def _entries_never_arrive(patch: Patch) -> None:
 
 
 @mutation(
-    "one-host-applies-differently", "Of replicas without an engine, one applies entries in another way.",
-    rule="pitfall 22", suites=("bare",),
+    "one-host-applies-differently",
+    "Of replicas without an engine, one applies entries in another way.",
+    rule="pitfall 22",
+    suites=("bare",),
 )
 def _one_host_applies_differently(patch: Patch) -> None:
     apply = BareHost._apply

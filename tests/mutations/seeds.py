@@ -20,9 +20,9 @@ TEXT_CHARS_MAX: Final = 160
 NOTICED: Final = 3
 
 
-def first_failure(suite: Seeds, count: int, seconds: float = float("inf"), first: int | None = None) -> (
-    tuple[int, str] | None
-):
+def first_failure(
+    suite: Seeds, count: int, seconds: float = float("inf"), first: int | None = None
+) -> tuple[int, str] | None:
     """The first failing seed of ``count``, and its violation; None if none fails within the processor
     time."""
     start = suite.first if first is None else first

@@ -29,8 +29,10 @@ EARLY_MS = 900
 
 
 @mutation(
-    "expiry-before-the-lease-ends", "A leader proposes expiries before the leases have run out.",
-    rule="pitfall 8", suites=LEASES,
+    "expiry-before-the-lease-ends",
+    "A leader proposes expiries before the leases have run out.",
+    rule="pitfall 8",
+    suites=LEASES,
 )
 def _expiry_before_the_lease_ends(patch: Patch) -> None:
     expired = LeaderLeases.expired
@@ -38,8 +40,10 @@ def _expiry_before_the_lease_ends(patch: Patch) -> None:
 
 
 @mutation(
-    "renewal-by-a-stale-leader", "A leader confirms leases without a ReadIndex round begun after the"
-    " keepalive's arrival.", rule="pitfall 8", suites=("scenes", *LEASES),
+    "renewal-by-a-stale-leader",
+    "A leader confirms leases without a ReadIndex round begun after the keepalive's arrival.",
+    rule="pitfall 8",
+    suites=("scenes", *LEASES),
 )
 def _renewal_by_a_stale_leader(patch: Patch) -> None:
     confirm = Reads.confirm
@@ -55,8 +59,10 @@ def _renewal_by_a_stale_leader(patch: Patch) -> None:
 
 
 @mutation(
-    "lease-counted-from-the-answer", "A client counts its lease from the arrival of the confirmation, not"
-    " from its own sending.", rule="pitfall 8", suites=LEASES,
+    "lease-counted-from-the-answer",
+    "A client counts its lease from the arrival of the confirmation, not from its own sending.",
+    rule="pitfall 8",
+    suites=LEASES,
 )
 def _lease_counted_from_the_answer(patch: Patch) -> None:
     confirm = LeaseClock.confirm
@@ -64,7 +70,9 @@ def _lease_counted_from_the_answer(patch: Patch) -> None:
 
 
 @mutation(
-    "lease-revived", "A lease that was lost lives again when a late confirmation comes.", rule="pitfall 29",
+    "lease-revived",
+    "A lease that was lost lives again when a late confirmation comes.",
+    rule="pitfall 29",
     suites=LEASES,
 )
 def _lease_revived(patch: Patch) -> None:
@@ -76,24 +84,30 @@ def _lease_revived(patch: Patch) -> None:
 
 
 @mutation(
-    "lease-not-judged-by-ones-own-clock", "A client believes in its leases until the group says that they"
-    " ended.", rule="pitfall 29", suites=LEASES,
+    "lease-not-judged-by-ones-own-clock",
+    "A client believes in its leases until the group says that they ended.",
+    rule="pitfall 29",
+    suites=LEASES,
 )
 def _lease_not_judged_by_ones_own_clock(patch: Patch) -> None:
     patch.setattr(LeaseClock, "is_alive", lambda self, now_ms: not self.is_lost)
 
 
 @mutation(
-    "expiring-lease-renewed", "A leader that proposed a session's expiry goes on confirming its lease.",
-    rule="pitfall 27", suites=LEASES,
+    "expiring-lease-renewed",
+    "A leader that proposed a session's expiry goes on confirming its lease.",
+    rule="pitfall 27",
+    suites=LEASES,
 )
 def _expiring_lease_renewed(patch: Patch) -> None:
     patch.setattr(LeaderLeases, "is_expiring", lambda self, number: False)
 
 
 @mutation(
-    "leases-not-counted-anew", "A new leader counts leases from long before its election.",
-    rule="pitfall 27", suites=LEASES,
+    "leases-not-counted-anew",
+    "A new leader counts leases from long before its election.",
+    rule="pitfall 27",
+    suites=LEASES,
 )
 def _leases_not_counted_anew(patch: Patch) -> None:
     elected = LeaderLeases.elected
@@ -105,7 +119,9 @@ def _leases_not_counted_anew(patch: Patch) -> None:
 
 
 @mutation(
-    "duplicate-table-dropped", "A command that comes again takes effect again.", rule="pitfall 24",
+    "duplicate-table-dropped",
+    "A command that comes again takes effect again.",
+    rule="pitfall 24",
     suites=SESSIONS,
 )
 def _duplicate_table_dropped(patch: Patch) -> None:
@@ -122,7 +138,9 @@ def _duplicate_table_dropped(patch: Patch) -> None:
 
 
 @mutation(
-    "answers-evicted-at-the-cap", "At the cap a stored answer gives way to the next one.", rule="pitfall 26",
+    "answers-evicted-at-the-cap",
+    "At the cap a stored answer gives way to the next one.",
+    rule="pitfall 26",
     suites=SESSIONS,
 )
 def _answers_evicted_at_the_cap(patch: Patch) -> None:
@@ -139,8 +157,10 @@ def _answers_evicted_at_the_cap(patch: Patch) -> None:
 
 
 @mutation(
-    "repeated-registration-counts-again", "A registration that comes again makes another session.",
-    rule="pitfall 25", suites=SESSIONS,
+    "repeated-registration-counts-again",
+    "A registration that comes again makes another session.",
+    rule="pitfall 25",
+    suites=SESSIONS,
 )
 def _repeated_registration_counts_again(patch: Patch) -> None:
     register = SessionTable.register
@@ -155,8 +175,10 @@ def _repeated_registration_counts_again(patch: Patch) -> None:
 
 
 @mutation(
-    "session-brought-back", "A registration that was delayed brings an ended session back.",
-    rule="pitfall 25", suites=SESSIONS,
+    "session-brought-back",
+    "A registration that was delayed brings an ended session back.",
+    rule="pitfall 25",
+    suites=SESSIONS,
 )
 def _session_brought_back(patch: Patch) -> None:
     end = SessionTable.end
@@ -171,8 +193,10 @@ def _session_brought_back(patch: Patch) -> None:
 
 
 @mutation(
-    "slot-epoch-unchecked-at-apply", "A command is applied whatever its slot's epoch is by then.",
-    rule="pitfall 33", suites=SESSIONS,
+    "slot-epoch-unchecked-at-apply",
+    "A command is applied whatever its slot's epoch is by then.",
+    rule="pitfall 33",
+    suites=SESSIONS,
 )
 def _slot_epoch_unchecked_at_apply(patch: Patch) -> None:
     apply = Commands.apply
@@ -196,8 +220,10 @@ class _AnyTerm(int):
 
 
 @mutation(
-    "waiters-matched-by-index-only", "Whoever waits for an entry is answered for whatever is committed at its"
-    " index.", rule="pitfall 31", suites=SESSIONS,
+    "waiters-matched-by-index-only",
+    "Whoever waits for an entry is answered for whatever is committed at its index.",
+    rule="pitfall 31",
+    suites=SESSIONS,
 )
 def _waiters_matched_by_index_only(patch: Patch) -> None:
     add = Waiters.add
@@ -210,9 +236,10 @@ def _waiters_matched_by_index_only(patch: Patch) -> None:
 
 
 @mutation(
-    "unknown-fate-told-as-refusal", "Calls that wait when leadership is lost are answered as if nothing"
-    " had happened.",
-    rule="pitfall 31", suites=SESSIONS,
+    "unknown-fate-told-as-refusal",
+    "Calls that wait when leadership is lost are answered as if nothing had happened.",
+    rule="pitfall 31",
+    suites=SESSIONS,
 )
 def _unknown_fate_told_as_refusal(patch: Patch) -> None:
     refusal = encode_answer(Code.OVERLOADED, 0)
@@ -225,8 +252,10 @@ def _unknown_fate_told_as_refusal(patch: Patch) -> None:
 
 
 @mutation(
-    "answer-to-an-earlier-boot", "What another node answers to an earlier boot of this one is taken for an"
-    " answer to this boot.", rule="a late answer counts for the boot that asked", suites=BOOTS,
+    "answer-to-an-earlier-boot",
+    "What another node answers to an earlier boot of this one is taken for an answer to this boot.",
+    rule="a late answer counts for the boot that asked",
+    suites=BOOTS,
 )
 def _answer_to_an_earlier_boot(patch: Patch) -> None:
     begin = Forwarding.__init__
@@ -234,16 +263,20 @@ def _answer_to_an_earlier_boot(patch: Patch) -> None:
 
 
 @mutation(
-    "proof-for-an-earlier-boot", "A proof of freshness that an earlier boot asked for counts for this one's"
-    " round.", rule="a late answer counts for the boot that asked", suites=("engine-unit", *BOOTS, "reads"),
+    "proof-for-an-earlier-boot",
+    "A proof of freshness that an earlier boot asked for counts for this one's round.",
+    rule="a late answer counts for the boot that asked",
+    suites=("engine-unit", *BOOTS, "reads"),
 )
 def _proof_for_an_earlier_boot(patch: Patch) -> None:
     patch.setattr(FollowerReads, "number_from", lambda self, number: None)
 
 
 @mutation(
-    "queued-for-an-earlier-boot", "What was queued for an earlier boot of a peer is sent to its next one.",
-    rule="pitfall 2", suites=BOOTS,
+    "queued-for-an-earlier-boot",
+    "What was queued for an earlier boot of a peer is sent to its next one.",
+    rule="pitfall 2",
+    suites=BOOTS,
 )
 def _queued_for_an_earlier_boot(patch: Patch) -> None:
     begin = PeerLink.__init__

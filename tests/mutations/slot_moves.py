@@ -19,7 +19,9 @@ from tests.mutations.suites import MOVES, SESSIONS
 
 
 @mutation(
-    "epoch-not-checked", "A command counts, whatever epoch its client knows the slot at.", rule="pitfall 33",
+    "epoch-not-checked",
+    "A command counts, whatever epoch its client knows the slot at.",
+    rule="pitfall 33",
     suites=SESSIONS,
 )
 def _epoch_not_checked(patch: Patch) -> None:
@@ -32,7 +34,9 @@ def _epoch_not_checked(patch: Patch) -> None:
 
 
 @mutation(
-    "freeze-ignores-epochs", "Slots freeze for a move that was decided at another epoch.", rule="pitfall 34",
+    "freeze-ignores-epochs",
+    "Slots freeze for a move that was decided at another epoch.",
+    rule="pitfall 34",
     suites=MOVES,
 )
 def _freeze_ignores_epochs(patch: Patch) -> None:
@@ -47,7 +51,9 @@ def _freeze_ignores_epochs(patch: Patch) -> None:
 
 
 @mutation(
-    "frozen-slots-served", "The source goes on serving slots that are frozen.", rule="pitfall 34",
+    "frozen-slots-served",
+    "The source goes on serving slots that are frozen.",
+    rule="pitfall 34",
     suites=MOVES,
 )
 def _frozen_slots_served(patch: Patch) -> None:
@@ -55,8 +61,10 @@ def _frozen_slots_served(patch: Patch) -> None:
 
 
 @mutation(
-    "left-epochs-forgotten", "A group forgets the epochs of slots that left, so an old move activates twice.",
-    rule="pitfall 34", suites=MOVES,
+    "left-epochs-forgotten",
+    "A group forgets the epochs of slots that left, so an old move activates twice.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _left_epochs_forgotten(patch: Patch) -> None:
     release, read = Slots.release, Moves._read
@@ -75,8 +83,10 @@ def _left_epochs_forgotten(patch: Patch) -> None:
 
 
 @mutation(
-    "refusal-forgotten", "The target forgets that it refused a move, and activates it later.",
-    rule="pitfall 34", suites=MOVES,
+    "refusal-forgotten",
+    "The target forgets that it refused a move, and activates it later.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _refusal_forgotten(patch: Patch) -> None:
     def forgetful(self: Moves, record: Move) -> int:
@@ -87,8 +97,10 @@ def _refusal_forgotten(patch: Patch) -> None:
 
 
 @mutation(
-    "thaws-without-refusal", "The source serves frozen slots again before the target has refused them.",
-    rule="pitfall 34", suites=MOVES,
+    "thaws-without-refusal",
+    "The source serves frozen slots again before the target has refused them.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _thaws_without_refusal(patch: Patch) -> None:
     enter = OutgoingMove._enter
@@ -107,7 +119,9 @@ def _thaws_without_refusal(patch: Patch) -> None:
 
 
 @mutation(
-    "published-before-activated", "Group 0 publishes a move once its slots are frozen.", rule="pitfall 34",
+    "published-before-activated",
+    "Group 0 publishes a move once its slots are frozen.",
+    rule="pitfall 34",
     suites=MOVES,
 )
 def _published_before_activated(patch: Patch) -> None:
@@ -120,8 +134,10 @@ def _published_before_activated(patch: Patch) -> None:
 
 
 @mutation(
-    "activation-of-what-is-there", "The target activates slots of which some rows are missing.",
-    rule="pitfall 34", suites=MOVES,
+    "activation-of-what-is-there",
+    "The target activates slots of which some rows are missing.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _activation_of_what_is_there(patch: Patch) -> None:
     activate = Moves._activate
@@ -139,8 +155,10 @@ def _activation_of_what_is_there(patch: Patch) -> None:
 
 
 @mutation(
-    "revisions-go-back", "The target goes on at its own revision, though the source's is higher.",
-    rule="pitfall 34", suites=MOVES,
+    "revisions-go-back",
+    "The target goes on at its own revision, though the source's is higher.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _revisions_go_back(patch: Patch) -> None:
     activate = Moves._activate
@@ -154,7 +172,9 @@ def _revisions_go_back(patch: Patch) -> None:
 
 
 @mutation(
-    "moved-answers-lost", "The deduplication tables stay behind when a slot moves.", rule="pitfall 24",
+    "moved-answers-lost",
+    "The deduplication tables stay behind when a slot moves.",
+    rule="pitfall 24",
     suites=MOVES,
 )
 def _moved_answers_lost(patch: Patch) -> None:
@@ -165,24 +185,30 @@ def _moved_answers_lost(patch: Patch) -> None:
 
 
 @mutation(
-    "moved-timer-lost", "Timers that are set while a slot is copied do not move with it.",
-    rule="pitfall 34", suites=MOVES,
+    "moved-timer-lost",
+    "Timers that are set while a slot is copied do not move with it.",
+    rule="pitfall 34",
+    suites=MOVES,
 )
 def _moved_timer_lost(patch: Patch) -> None:
     patch.setattr(SlotExport, "_timers_changed", lambda self, rows: None)
 
 
 @mutation(
-    "lease-confirmed-for-frozen-slots", "A group confirms leases under which something is held in slots that"
-    " are leaving it.", rule="pitfall 8", suites=MOVES,
+    "lease-confirmed-for-frozen-slots",
+    "A group confirms leases under which something is held in slots that are leaving it.",
+    rule="pitfall 8",
+    suites=MOVES,
 )
 def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
     patch.setattr(Applier, "left_at", lambda self, number: 0)
 
 
 @mutation(
-    "slots-never-join", "A client treats a cluster of level 8 like one without JOIN.",
-    rule="only a fault takes a lock away", suites=("returning",),
+    "slots-never-join",
+    "A client treats a cluster of level 8 like one without JOIN.",
+    rule="only a fault takes a lock away",
+    suites=("returning",),
 )
 def _slots_never_join(patch: Patch) -> None:
     on_map = ClusterUpdates.on_map

@@ -44,7 +44,9 @@ def _send(patch: Patch, changed: Callable[[bytes, bytes], bytes | None]) -> None
 
 
 @mutation(
-    "session-rows-not-in-snapshots", "Snapshots are sent without the rows of sessions.", rule="pitfall 20",
+    "session-rows-not-in-snapshots",
+    "Snapshots are sent without the rows of sessions.",
+    rule="pitfall 20",
     suites=SNAPSHOTS,
 )
 def _session_rows_not_in_snapshots(patch: Patch) -> None:
@@ -52,7 +54,9 @@ def _session_rows_not_in_snapshots(patch: Patch) -> None:
 
 
 @mutation(
-    "answers-not-in-snapshots", "Snapshots are sent without the stored answers.", rule="pitfall 24",
+    "answers-not-in-snapshots",
+    "Snapshots are sent without the stored answers.",
+    rule="pitfall 24",
     suites=SNAPSHOTS,
 )
 def _answers_not_in_snapshots(patch: Patch) -> None:
@@ -67,8 +71,7 @@ def _answers_not_in_snapshots(patch: Patch) -> None:
 
 
 @mutation(
-    "snapshot-lacks-a-row", "A part of a snapshot begins a row too late.", rule="pitfall 20",
-    suites=SNAPSHOTS,
+    "snapshot-lacks-a-row", "A part of a snapshot begins a row too late.", rule="pitfall 20", suites=SNAPSHOTS
 )
 def _snapshot_lacks_a_row(patch: Patch) -> None:
     make = OutgoingSnapshot._make
@@ -96,8 +99,10 @@ class _WithoutSessions:
 
 
 @mutation(
-    "snapshot-installed-without-sessions", "A received snapshot is installed without the sessions in it.",
-    rule="pitfall 20", suites=SNAPSHOTS,
+    "snapshot-installed-without-sessions",
+    "A received snapshot is installed without the sessions in it.",
+    rule="pitfall 20",
+    suites=SNAPSHOTS,
 )
 def _snapshot_installed_without_sessions(patch: Patch) -> None:
     stage = IncomingSnapshot.store
@@ -105,7 +110,9 @@ def _snapshot_installed_without_sessions(patch: Patch) -> None:
 
 
 @mutation(
-    "epoch-used-again", "Received snapshots are all staged under the same epoch.", rule="pitfall 36",
+    "epoch-used-again",
+    "Received snapshots are all staged under the same epoch.",
+    rule="pitfall 36",
     suites=SNAPSHOTS,
 )
 def _epoch_used_again(patch: Patch) -> None:
@@ -118,8 +125,11 @@ def _epoch_used_again(patch: Patch) -> None:
 
 
 @mutation(
-    "kept-values-swept", "A slice of the history that is dropped as a range takes the values with it that its"
-    " primitive still has.", rule="what is acknowledged stays", suites=("tables-unit", "history-properties"),
+    "kept-values-swept",
+    "A slice of the history that is dropped as a range takes the values with it that its"
+    " primitive still has.",
+    rule="what is acknowledged stays",
+    suites=("tables-unit", "history-properties"),
 )
 def _kept_values_swept(patch: Patch) -> None:
     sweep = BufferedTable.sweep
@@ -127,8 +137,10 @@ def _kept_values_swept(patch: Patch) -> None:
 
 
 @mutation(
-    "swept-rows-read-again", "Rows that were dropped as a range are still found in the cache.",
-    rule="what is seen depends on what was written, never on where it is kept", suites=("tables-unit",),
+    "swept-rows-read-again",
+    "Rows that were dropped as a range are still found in the cache.",
+    rule="what is seen depends on what was written, never on where it is kept",
+    suites=("tables-unit",),
 )
 def _swept_rows_read_again(patch: Patch) -> None:
     drop = BufferedTable.drop_swept
@@ -143,8 +155,10 @@ def _swept_rows_read_again(patch: Patch) -> None:
 
 
 @mutation(
-    "range-written-last", "A range of rows is dropped after what its batch sets, not before.",
-    rule="what is acknowledged stays", suites=("store-unit", "tables-unit"),
+    "range-written-last",
+    "A range of rows is dropped after what its batch sets, not before.",
+    rule="what is acknowledged stays",
+    suites=("store-unit", "tables-unit"),
 )
 def _range_written_last(patch: Patch) -> None:
     write = RocksStore.write
@@ -167,8 +181,10 @@ def _always_keep(patch: Patch, batch: Any) -> None:
 
 
 @mutation(
-    "log-kept-beyond-a-snapshot", "The log is kept beyond a snapshot, whether it holds that entry or not.",
-    rule="pitfall 20", suites=SNAPSHOTS,
+    "log-kept-beyond-a-snapshot",
+    "The log is kept beyond a snapshot, whether it holds that entry or not.",
+    rule="pitfall 20",
+    suites=SNAPSHOTS,
 )
 def _log_kept_beyond_a_snapshot(patch: Patch) -> None:
     _always_keep(patch, SimBatch)
@@ -176,8 +192,10 @@ def _log_kept_beyond_a_snapshot(patch: Patch) -> None:
 
 
 @mutation(
-    "log-cut-beyond-what-is-written", "The log is cut behind the applied index, written or not; followers"
-    " write their state late.", rule="the log is cut behind the written applied index", suites=SNAPSHOTS,
+    "log-cut-beyond-what-is-written",
+    "The log is cut behind the applied index, written or not; followers write their state late.",
+    rule="the log is cut behind the written applied index",
+    suites=SNAPSHOTS,
 )
 def _log_cut_beyond_what_is_written(patch: Patch) -> None:
     patch.setattr(Applying, "flushed_index", property(lambda self: self.applied))
@@ -186,8 +204,10 @@ def _log_cut_beyond_what_is_written(patch: Patch) -> None:
 
 
 @mutation(
-    "applied-index-apart-from-its-data", "The applied index is written with the flush after the one that has"
-    " the data.", rule="pitfall 23", suites=STORE,
+    "applied-index-apart-from-its-data",
+    "The applied index is written with the flush after the one that has the data.",
+    rule="pitfall 23",
+    suites=STORE,
 )
 def _applied_index_apart_from_its_data(patch: Patch) -> None:
     rows_at: dict[int, tuple[Applying, Index]] = {}
@@ -204,7 +224,9 @@ def _applied_index_apart_from_its_data(patch: Patch) -> None:
 
 
 @mutation(
-    "stale-tail-left-behind", "Entries behind a rewritten suffix stay in the store.", rule="pitfall 10",
+    "stale-tail-left-behind",
+    "Entries behind a rewritten suffix stay in the store.",
+    rule="pitfall 10",
     suites=STORE,
 )
 def _stale_tail_left_behind(patch: Patch) -> None:
@@ -218,8 +240,10 @@ def _stale_tail_left_behind(patch: Patch) -> None:
 
 
 @mutation(
-    "failed-sync-tried-again", "A sync that failed is tried again, and its second success believed.",
-    rule="pitfall 39", suites=STORE,
+    "failed-sync-tried-again",
+    "A sync that failed is tried again, and its second success believed.",
+    rule="pitfall 39",
+    suites=STORE,
 )
 def _failed_sync_tried_again(patch: Patch) -> None:
     class Stubborn:

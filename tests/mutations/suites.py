@@ -76,27 +76,45 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     # Consensus.
     "transcripts": Files(("tests/transcripts",)),
     "consensus-unit": _units("raftgroup_replica"),
-    "consensus-properties": Files((
-        "tests/properties/test_raftgroup_log.py", "tests/properties/test_raftgroup_quorum.py",
-        "tests/properties/test_raftgroup_cluster.py",
-    )),
+    "consensus-properties": Files(
+        (
+            "tests/properties/test_raftgroup_log.py",
+            "tests/properties/test_raftgroup_quorum.py",
+            "tests/properties/test_raftgroup_cluster.py",
+        )
+    ),
     "bare": Seeds(partial(run_bare, count=3, fault_ms=5000)),
     "bare-5": Seeds(partial(run_bare, count=5)),
     "nopaxos-bare": Seeds(partial(run_bare, fault_ms=5000, ordering="nopaxos")),
-    "nopaxos-lossy": _world(Setting(
-        backend="nopaxos", workloads=("counter",), groups=1, callers=3, fault_ms=6000,
-        faults=("weather", "crash", "transfer_storm"),
-    )),
+    "nopaxos-lossy": _world(
+        Setting(
+            backend="nopaxos",
+            workloads=("counter",),
+            groups=1,
+            callers=3,
+            fault_ms=6000,
+            faults=("weather", "crash", "transfer_storm"),
+        )
+    ),
     # The engine, sessions and leases.
     "engine-unit": _units(
-        "group_waiters", "deferred_replies", "leaderships", "follower_reads", "node_driver",
+        "group_waiters", "deferred_replies", "leaderships", "follower_reads", "node_driver"
     ),
     "sessions-unit": _units(
-        "primitives_sessions", "primitives_applier", "primitives_deduplication", "group_waiters",
-        "deferred_replies", "session_closing",
+        "primitives_sessions",
+        "primitives_applier",
+        "primitives_deduplication",
+        "group_waiters",
+        "deferred_replies",
+        "session_closing",
     ),
     "batches-unit": _units(
-        "batch_records", "batch_apply", "batch_pipelines", "batch_sessions", "batch_rounds", "batch_disorder",
+        "batch_records",
+        "batch_apply",
+        "batch_pipelines",
+        "batch_sessions",
+        "batch_rounds",
+        "batch_disorder",
         "primitives_deduplication",
     ),
     "batches-properties": Files(("tests/properties/test_batch_properties.py",)),
@@ -122,25 +140,44 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "releases": _world(replace(_of("counter"), faults=("upgrade", "transfer"))),
     "moves-applied": _units("moves_applied"),
     "moves-unit": _units("moves"),
-    "moving": _world(Setting(
-        workloads=("counter", "lock"), faults=("move", "crash", "transfer_storm", "weather"),
-    )),
-    "returning": _world(Setting(
-        clients=1, callers=0, names=1500, faults=("new_group", "merge"), fault_ms=6000, sessions_ms=(5000,),
-    )),
+    "moving": _world(
+        Setting(workloads=("counter", "lock"), faults=("move", "crash", "transfer_storm", "weather"))
+    ),
+    "returning": _world(
+        Setting(
+            clients=1,
+            callers=0,
+            names=1500,
+            faults=("new_group", "merge"),
+            fault_ms=6000,
+            sessions_ms=(5000,),
+        )
+    ),
     # Primitives.
     "machines-unit": _units(
-        "lock_machine", "election_machine", "queue_machine", "map_machine", "map_sessions", "set_primitive",
-        "counter_primitive", "primitives_timers", "primitives_deletion", "primitives_catalog",
+        "lock_machine",
+        "election_machine",
+        "queue_machine",
+        "map_machine",
+        "map_sessions",
+        "set_primitive",
+        "counter_primitive",
+        "primitives_timers",
+        "primitives_deletion",
+        "primitives_catalog",
     ),
     "work_queue": _world(_of("work_queue")),
     "keyed-unit": _units("counter_map_primitive", "multimap_primitive"),
     "retention": _world(_of("retention")),
-    "machines-properties": Files((
-        "tests/properties/test_lock_properties.py", "tests/properties/test_election_properties.py",
-        "tests/properties/test_queue_properties.py", "tests/properties/test_map_properties.py",
-        "tests/properties/test_counter_properties.py",
-    )),
+    "machines-properties": Files(
+        (
+            "tests/properties/test_lock_properties.py",
+            "tests/properties/test_election_properties.py",
+            "tests/properties/test_queue_properties.py",
+            "tests/properties/test_map_properties.py",
+            "tests/properties/test_counter_properties.py",
+        )
+    ),
     "cancellations": _units("cancellations"),
     "parties-unit": _units("group_machine", "latch_and_barrier", "id_generator"),
     "group": _judged(_of("group")),
@@ -171,19 +208,29 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "appended": _world(_of("appended")),
     "conditions": _judged(_of("conditions")),
     "bounded": _judged(_of("bounded")),
-    "transactions": _judged(Setting(
-        workloads=("transactions",), callers=3, fault_ms=3000,
-        faults=("move", "crash", "transfer_storm", "weather", "client"),
-    )),
+    "transactions": _judged(
+        Setting(
+            workloads=("transactions",),
+            callers=3,
+            fault_ms=3000,
+            faults=("move", "crash", "transfer_storm", "weather", "client"),
+        )
+    ),
     "names": _world(Setting(workloads=("names",), callers=3, groups=3)),
     "tokens": _world(Setting(workloads=("tokens",), callers=3, groups=3)),
     # Reads and watches.
     "reads-unit": _units("follower_reads", "router_reads"),
     "reads": _world(Setting(workloads=("reads",), callers=3)),
-    "deposed": _judged(replace(
-        _ALONE, clients=5, callers=3, workloads=("register", "reads"), faults=("depose", "weather"),
-        fault_ms=8000,
-    )),
+    "deposed": _judged(
+        replace(
+            _ALONE,
+            clients=5,
+            callers=3,
+            workloads=("register", "reads"),
+            faults=("depose", "weather"),
+            fault_ms=8000,
+        )
+    ),
     "far-reads": Files(("tests/simulation/test_stale_reads.py",)),
     "watches-unit": _units("watching", "router_watches", "watching_deletions", "client_watches"),
     "watch": _world(Setting(workloads=("watch",))),

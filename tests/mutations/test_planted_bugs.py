@@ -107,7 +107,8 @@ def test_the_command_fails_for_a_bug_that_nothing_noticed(capsys: pytest.Capture
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--only", "no-such"], "no mutation is named no-such"), (["--suites", "x"], "no suite is named x"),
+        (["--only", "no-such"], "no mutation is named no-such"),
+        (["--suites", "x"], "no suite is named x"),
         (["--results", "RESULTS"], "line 1: not a result of this command"),
         (["--results", "nowhere/results"], "nowhere/results: there is no directory nowhere"),
         (["--markdown", "nowhere/page.md"], "nowhere/page.md: there is no directory nowhere"),
@@ -127,8 +128,12 @@ def test_bad_arguments_give_a_line(
 def noticed() -> dict[str, str]:
     """By name, for all bugs that are noticed quickly: whether they were noticed now."""
     done = subprocess.run(
-        [sys.executable, "-m", "tests.mutations.quick"], cwd=ROOT, check=True, stdout=subprocess.PIPE,
-        text=True, env={**os.environ, "PYTHONHASHSEED": "0"},
+        [sys.executable, "-m", "tests.mutations.quick"],
+        cwd=ROOT,
+        check=True,
+        stdout=subprocess.PIPE,
+        text=True,
+        env={**os.environ, "PYTHONHASHSEED": "0"},
     )
     return dict(line.split() for line in done.stdout.splitlines())  # type: ignore[misc]  # two words each
 

@@ -46,8 +46,10 @@ def _keep(patch: Patch, name: str) -> None:
 
 
 @mutation(
-    "failed-transaction-not-undone", "A step that fails leaves the steps before it applied.",
-    rule=ALL_OR_NONE, suites=SUITES,
+    "failed-transaction-not-undone",
+    "A step that fails leaves the steps before it applied.",
+    rule=ALL_OR_NONE,
+    suites=SUITES,
 )
 def _not_undone(patch: Patch) -> None:
     run = Transactions._run
@@ -64,8 +66,10 @@ def _not_undone(patch: Patch) -> None:
 
 
 @mutation(
-    "transaction-takes-effect-again", "A transaction that comes again takes effect again.",
-    rule="pitfall 24", suites=SUITES,
+    "transaction-takes-effect-again",
+    "A transaction that comes again takes effect again.",
+    rule="pitfall 24",
+    suites=SUITES,
 )
 def _takes_effect_again(patch: Patch) -> None:
     apply = Commands.apply
@@ -84,24 +88,30 @@ def _takes_effect_again(patch: Patch) -> None:
 
 
 @mutation(
-    "failed-transaction-wakes-waiters", "A waiting client gets an element that a failed transaction offered.",
-    rule=ALL_OR_NONE, suites=SUITES,
+    "failed-transaction-wakes-waiters",
+    "A waiting client gets an element that a failed transaction offered.",
+    rule=ALL_OR_NONE,
+    suites=SUITES,
 )
 def _wakes_waiters(patch: Patch) -> None:
     _keep(patch, "resolved")
 
 
 @mutation(
-    "failed-transaction-sends-events", "Watches get the events of a transaction that has failed.",
-    rule=ALL_OR_NONE, suites=SUITES,
+    "failed-transaction-sends-events",
+    "Watches get the events of a transaction that has failed.",
+    rule=ALL_OR_NONE,
+    suites=SUITES,
 )
 def _sends_events(patch: Patch) -> None:
     _keep(patch, "emitted")
 
 
 @mutation(
-    "unmet-condition-goes-on", "A transaction goes on after a step of a map whose condition does not hold.",
-    rule="a step that fails stops the transaction", suites=SUITES,
+    "unmet-condition-goes-on",
+    "A transaction goes on after a step of a map whose condition does not hold.",
+    rule="a step that fails stops the transaction",
+    suites=SUITES,
 )
 def _unmet_condition(patch: Patch) -> None:
     call = Transactions._call
@@ -115,8 +125,10 @@ def _unmet_condition(patch: Patch) -> None:
 
 
 @mutation(
-    "step-reads-the-former-state", "A read in a transaction does not see the steps before it.",
-    rule="a step sees what those before it changed", suites=SUITES,
+    "step-reads-the-former-state",
+    "A read in a transaction does not see the steps before it.",
+    rule="a step sees what those before it changed",
+    suites=SUITES,
 )
 def _reads_the_former_state(patch: Patch) -> None:
     run, call = Transactions._run, Transactions._call
@@ -139,8 +151,10 @@ def _reads_the_former_state(patch: Patch) -> None:
 
 
 @mutation(
-    "steps-have-revisions-of-their-own", "Each step of a transaction has a revision of its own.",
-    rule="all changes of a transaction have one revision", suites=SUITES,
+    "steps-have-revisions-of-their-own",
+    "Each step of a transaction has a revision of its own.",
+    rule="all changes of a transaction have one revision",
+    suites=SUITES,
 )
 def _revisions_of_their_own(patch: Patch) -> None:
     call = Transactions._call
@@ -153,8 +167,10 @@ def _revisions_of_their_own(patch: Patch) -> None:
 
 
 @mutation(
-    "names-of-a-key-lie-apart", "The names of one key get different slots.",
-    rule="all primitives of one key are in one slot", suites=SUITES,
+    "names-of-a-key-lie-apart",
+    "The names of one key get different slots.",
+    rule="all primitives of one key are in one slot",
+    suites=SUITES,
 )
 def _names_lie_apart(patch: Patch) -> None:
     slot_of_name = slots.slot_of_name

@@ -80,9 +80,13 @@ async def _start_old_directory(hosts: Hosts, line: str) -> bool:
 
 
 _ACTIONS: Final[Mapping[str, Action]] = {
-    "not responding": _revive, "it waits for the directory": _revive, "Repair the network": _repair_link,
-    "`quorate resume`": _run_command, "`quorate cluster upgrade` switches": _run_command,
-    "`quorate member add`": _add, "no node has taken its place": _replace,
+    "not responding": _revive,
+    "it waits for the directory": _revive,
+    "Repair the network": _repair_link,
+    "`quorate resume`": _run_command,
+    "`quorate cluster upgrade` switches": _run_command,
+    "`quorate member add`": _add,
+    "no node has taken its place": _replace,
     "restart the node with its old directory": _start_old_directory,
 }
 

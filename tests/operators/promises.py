@@ -34,6 +34,7 @@ class Writes:
 
     async def burst(self, count: int) -> None:
         """Writes some entries at once. Some may fail."""
+
         async def put(number: int) -> None:
             with suppress(QuorateError):
                 await entries.put(number, number)

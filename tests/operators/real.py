@@ -70,7 +70,10 @@ class RealSite:
         code = self._former if host.is_former and self._former is not None else CODE
         with (self.folder / f"{'former ' * host.is_former}{host.name}.log").open("ab") as log:
             self._processes[host.name] = await trio.lowlevel.open_process(
-                [*_COMMAND, "serve", *self._flags(host)], stdin=PIPE, stdout=DEVNULL, stderr=log,
+                [*_COMMAND, "serve", *self._flags(host)],
+                stdin=PIPE,
+                stdout=DEVNULL,
+                stderr=log,
                 env=environment(code),
             )
 
@@ -78,13 +81,23 @@ class RealSite:
         address = self.address(host.name)
         optional = {
             "--cluster": ",".join(f"{one}={self.address(one)}:{PEER_PORT}" for one in host.founders),
-            "--join": ",".join(host.join), "--label": host.zone and f"zone={host.zone}",
+            "--join": ",".join(host.join),
+            "--label": host.zone and f"zone={host.zone}",
             "--processes": "" if host.is_former else str(host.processes),
             "--ordering": "" if host.is_former else self.ordering,
         }
         return [
-            "--name", host.name, "--data", str(self.folder / host.name), "--groups", str(host.groups),
-            "--listen", f"{address}:{CLIENT_PORT}", "--peer", f"{address}:{PEER_PORT}", "--until-eof",
+            "--name",
+            host.name,
+            "--data",
+            str(self.folder / host.name),
+            "--groups",
+            str(host.groups),
+            "--listen",
+            f"{address}:{CLIENT_PORT}",
+            "--peer",
+            f"{address}:{PEER_PORT}",
+            "--until-eof",
             *(word for flag, value in optional.items() if value for word in (flag, value)),
             *["--spare"] * host.is_spare,
         ]
@@ -115,7 +128,8 @@ class RealSite:
         if self.is_running(name):
             pid = self._processes[name].pid
             children = [
-                int(child) for task in Path(f"/proc/{pid}/task").glob("*/children")
+                int(child)
+                for task in Path(f"/proc/{pid}/task").glob("*/children")
                 for child in task.read_text().split()
             ]
             for one in (pid, *children):

@@ -189,8 +189,14 @@ class SimulatedSite:
             return
         network = self._internet.host(_address(host.name, number))
         platform = SimPlatform(
-            self._heap, network, own.disk, own, Clock(self._heap, start_ms=0),
-            self._seed.stream(f"boot/{self._random.random()}"), lambda batch: None, QUICK_SYNC_MS,
+            self._heap,
+            network,
+            own.disk,
+            own,
+            Clock(self._heap, start_ms=0),
+            self._seed.stream(f"boot/{self._random.random()}"),
+            lambda batch: None,
+            QUICK_SYNC_MS,
         )
         boots = self._boots.setdefault(host.name, {})
         boots[number] = boot = Boot(name, platform, self._config(host, number, siblings), self._trace)
@@ -210,13 +216,21 @@ class SimulatedSite:
         if number > 1:
             join = [cluster[host.name], *cluster.values(), *join]
         return NodeConfig(
-            name=name, data=self._folder / host.name,
-            listen=(address, CLIENT_PORT), peer=(address, PEER_PORT),
-            advertise=(address, CLIENT_PORT), cluster={**cluster, name: (address, PEER_PORT)},
+            name=name,
+            data=self._folder / host.name,
+            listen=(address, CLIENT_PORT),
+            peer=(address, PEER_PORT),
+            advertise=(address, CLIENT_PORT),
+            cluster={**cluster, name: (address, PEER_PORT)},
             join=tuple(dict.fromkeys(join)),
-            groups=host.groups, spare=host.is_spare and number == 1, ordering=self.ordering,
-            labels=(("zone", host.zone),) if host.zone else None, clients_max=1000, owns_process=False,
-            engine=EngineSettings(leaves=number > host.processes), siblings=siblings,
+            groups=host.groups,
+            spare=host.is_spare and number == 1,
+            ordering=self.ordering,
+            labels=(("zone", host.zone),) if host.zone else None,
+            clients_max=1000,
+            owns_process=False,
+            engine=EngineSettings(leaves=number > host.processes),
+            siblings=siblings,
         )
 
 

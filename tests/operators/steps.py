@@ -180,11 +180,23 @@ async def _grow_from(hosts: Hosts, host: Host) -> None:
 
 Step = Callable[[Moment], Awaitable[None]]
 _ANYWHERE: Final[Mapping[str, Step]] = {
-    "flags": _flags, "stop": _stop, "kill": _kill, "lose-disk": _lose_disk, "old-disk": _old_disk,
-    "processes": _processes, "add": _add, "remove": _remove, "replace": _replace, "groups": _groups,
+    "flags": _flags,
+    "stop": _stop,
+    "kill": _kill,
+    "lose-disk": _lose_disk,
+    "old-disk": _old_disk,
+    "processes": _processes,
+    "add": _add,
+    "remove": _remove,
+    "replace": _replace,
+    "groups": _groups,
     "pause": _pause,
 }
 SIMULATED: Final[Mapping[str, Step]] = {**_ANYWHERE, "cut": _cut}
 REAL: Final[Mapping[str, Step]] = {
-    **_ANYWHERE, "freeze": _freeze, "upgrade": _upgrade, "restore": _restore, "recover": _recover,
+    **_ANYWHERE,
+    "freeze": _freeze,
+    "upgrade": _upgrade,
+    "restore": _restore,
+    "recover": _recover,
 }

@@ -61,7 +61,12 @@ def call(*command: str | Path, cwd: Path) -> str:
     ours = ("PYTHON", "QUORATE")
     outside = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
     done = subprocess.run(
-        [str(part) for part in command], cwd=cwd, env=outside, capture_output=True, text=True, timeout=300,
+        [str(part) for part in command],
+        cwd=cwd,
+        env=outside,
+        capture_output=True,
+        text=True,
+        timeout=300,
         check=False,
     )
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
@@ -114,8 +119,18 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     (packages,) = place.glob("env/lib/python*/site-packages")
     copy_dependencies(packages)
     call(
-        sys.executable, "-m", "pip", "--python", "env/bin/python", "install", "--quiet",
-        "--disable-pip-version-check", "--no-compile", "--no-index", wheel, cwd=place,
+        sys.executable,
+        "-m",
+        "pip",
+        "--python",
+        "env/bin/python",
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        "--no-compile",
+        "--no-index",
+        wheel,
+        cwd=place,
     )
     return place / "env/bin"
 
@@ -196,9 +211,7 @@ def test_the_simulator_and_the_checker_run_without_a_checkout(installed: Path, p
     short = ("--seed", "5", "--workloads", "counter", "--faults", "none", "--fault-ms", "500")
     assert "seed 5: " in call(quorate, "simulate", *short, "--history", "calls.json", cwd=project)
     assert call(quorate, "check", "history", "calls.json", cwd=project)
-    assert "usage" in call(
-        installed / "python", "-m", "quorate.bench.runs.loader", "--help", cwd=project
-    )
+    assert "usage" in call(installed / "python", "-m", "quorate.bench.runs.loader", "--help", cwd=project)
 
 
 @pytest.mark.long("laboratory")

@@ -14,13 +14,23 @@ from tests.helpers.devprocess import ROOT
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("pythons")]
 TOOLS = (
-    "pytest", "pytest-trio", "pytest-xdist", "hypothesis", "uvloop", "freezegun", "gevent", "pydantic",
+    "pytest",
+    "pytest-trio",
+    "pytest-xdist",
+    "hypothesis",
+    "uvloop",
+    "freezegun",
+    "gevent",
+    "pydantic",
     "attrs",
 )
 FILES = (
-    "tests/blocking/test_interrupted_calls.py", "tests/blocking/test_neighbours.py",
-    "tests/blocking/test_processes.py", "tests/cluster/test_blocks_left_elsewhere.py",
-    "tests/cluster/test_lost_blocks.py", "tests/unit/primitives/test_typed_codec.py",
+    "tests/blocking/test_interrupted_calls.py",
+    "tests/blocking/test_neighbours.py",
+    "tests/blocking/test_processes.py",
+    "tests/cluster/test_blocks_left_elsewhere.py",
+    "tests/cluster/test_lost_blocks.py",
+    "tests/unit/primitives/test_typed_codec.py",
     "tests/unit/router/test_client_asyncio.py",
 )
 """Those that depend most on the interpreter and the event loops."""
@@ -46,7 +56,10 @@ def test_the_client_works_with_the_newest_packages(version, tmp_path):
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
     done = subprocess.run(
         [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick", *FILES, *QUIET],
-        cwd=ROOT, env={**inherited, "PYTHONPATH": str(ROOT)},
-        capture_output=True, text=True, check=False,
+        cwd=ROOT,
+        env={**inherited, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert done.returncode == 0, done.stdout[-8000:] + done.stderr[-2000:]

@@ -83,7 +83,8 @@ def public(module: ModuleType) -> Iterator[tuple[str, Any]]:
 def test_the_programs_use_every_public_method() -> None:
     wanted = {
         thing: f"{module.__name__}.{name}"
-        for module in (quorate, quorate.blocking, quorate.testing) for name, thing in public(module)
+        for module in (quorate, quorate.blocking, quorate.testing)
+        for name, thing in public(module)
     }
     found = {id(thing) for text in programs().values() for thing in used(text)}
     missing = sorted(name for thing, name in wanted.items() if id(thing) not in found)
@@ -98,7 +99,8 @@ def test_a_strict_checker_accepts_ordinary_uses_and_finds_mistakes(checker: str,
     settings = {"typeCheckingMode": "strict", "reportUnnecessaryTypeIgnoreComment": True}
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(settings))
     environment = os.environ | {
-        "PYTHONPATH": str(ROOT), "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1",  # Else it asks for a newer release.
+        "PYTHONPATH": str(ROOT),
+        "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1",  # Else it asks for a newer release.
     }
     command = [sys.executable, "-m", *CHECKERS[checker]]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)

@@ -32,8 +32,18 @@ def data():
 def bench(data, *options):
     file = data / "run.json"
     done = quorate(
-        "bench", "run", *options, "--seconds", "1s", "--warm-up", "100ms", "--output", str(file),
-        "--data", str(data), timeout=3 * GUARD_S,
+        "bench",
+        "run",
+        *options,
+        "--seconds",
+        "1s",
+        "--warm-up",
+        "100ms",
+        "--output",
+        str(file),
+        "--data",
+        str(data),
+        timeout=3 * GUARD_S,
     )
     assert done.returncode == 0, done.stderr
     assert list(data.iterdir()) == [file], "clusters leave nothing behind"
@@ -69,8 +79,12 @@ def test_each_call_of_postgresql_alone_is_a_durable_statement(data):
         for workload in sorted(POSTGRES_WORKLOADS):
             shape = Shape(workload=workload, callers=110 if workload == "write" else 4, keys=20)
             done = subprocess.run(
-                POSTGRES.load(cluster, shape, 0.3, 0.0), capture_output=True, text=True, env=environment(),
-                timeout=GUARD_S, check=False,
+                POSTGRES.load(cluster, shape, 0.3, 0.0),
+                capture_output=True,
+                text=True,
+                env=environment(),
+                timeout=GUARD_S,
+                check=False,
             )
             assert done.returncode == 0, done.stderr
             loads[workload] = msgspec.json.decode(done.stdout.splitlines()[-1], type=Load).operations

@@ -21,8 +21,13 @@ from tests.helpers.devprocess import environment, free_port, program
 from tests.helpers.waiting import GUARD_S, wait_until
 
 SETTINGS = {
-    "server_version": "15.4 (Debian)", "fsync": "on", "full_page_writes": "on", "synchronous_commit": "on",
-    "synchronous_standby_names": "a", "autovacuum": "on", "track_counts": "on",
+    "server_version": "15.4 (Debian)",
+    "fsync": "on",
+    "full_page_writes": "on",
+    "synchronous_commit": "on",
+    "synchronous_standby_names": "a",
+    "autovacuum": "on",
+    "track_counts": "on",
 }
 QUICK = Commits(small_ms=[1.0] * 200, large_ms=[10.0] * 32)
 GOOD = Database(
@@ -40,21 +45,27 @@ def test_a_good_database_is_fit_without_remarks():
     assert {(one.verdict, one.reason) for one in judge(GOOD, 2.0)} == {("fit", "")}
 
 
-@pytest.mark.parametrize(("measured", "verdicts"), [
-    ({"round_trips_ms": [30.0]}, {"round trip": "weak"}),
-    (with_settings(autovacuum="off"), {"autovacuum": "weak"}),
-    ({"commits": replace(QUICK, small_ms=[1.0] * 90 + [30.0] * 10)}, {"commit": "weak"}),
-    ({"commits": replace(QUICK, small_ms=[300.0] * 7)}, {"commit": "unfit"}),
-    ({"commits": replace(QUICK, small_ms=[1.0] * 200 + [600.0])}, {"longest commit": "weak"}),
-    ({"commits": replace(QUICK, large_ms=[10.0] * 31 + [1100.0])}, {"longest commit": "unfit"}),
-    ({"commits": replace(QUICK, large_ms=[200.0])}, {"large records": "weak"}),
-    ({"commits": replace(QUICK, large_ms=[1500.0])}, {"longest commit": "unfit", "large records": "unfit"}),
-    ({"commits": Commits(failure="no space left")}, {"commit": "unfit"}),
-    (with_settings(fsync="off"), {"fsync": "unfit"}),
-    (with_settings(full_page_writes="off"), {"full_page_writes": "weak"}),
-    (with_settings(synchronous_commit="off"), {}),
-    (with_settings(synchronous_commit="remote_write"), {"synchronous_commit": "weak", LOSSLESS: "weak"}),
-])
+@pytest.mark.parametrize(
+    ("measured", "verdicts"),
+    [
+        ({"round_trips_ms": [30.0]}, {"round trip": "weak"}),
+        (with_settings(autovacuum="off"), {"autovacuum": "weak"}),
+        ({"commits": replace(QUICK, small_ms=[1.0] * 90 + [30.0] * 10)}, {"commit": "weak"}),
+        ({"commits": replace(QUICK, small_ms=[300.0] * 7)}, {"commit": "unfit"}),
+        ({"commits": replace(QUICK, small_ms=[1.0] * 200 + [600.0])}, {"longest commit": "weak"}),
+        ({"commits": replace(QUICK, large_ms=[10.0] * 31 + [1100.0])}, {"longest commit": "unfit"}),
+        ({"commits": replace(QUICK, large_ms=[200.0])}, {"large records": "weak"}),
+        (
+            {"commits": replace(QUICK, large_ms=[1500.0])},
+            {"longest commit": "unfit", "large records": "unfit"},
+        ),
+        ({"commits": Commits(failure="no space left")}, {"commit": "unfit"}),
+        (with_settings(fsync="off"), {"fsync": "unfit"}),
+        (with_settings(full_page_writes="off"), {"full_page_writes": "weak"}),
+        (with_settings(synchronous_commit="off"), {}),
+        (with_settings(synchronous_commit="remote_write"), {"synchronous_commit": "weak", LOSSLESS: "weak"}),
+    ],
+)
 def test_each_weakness_is_named_with_its_reason(measured, verdicts):
     found = [one for one in judge(replace(GOOD, **measured), 2.0) if one.verdict != "fit"]
     assert {one.check: one.verdict for one in found} == verdicts
@@ -66,23 +77,26 @@ def test_a_longer_takeover_time_allows_longer_commits():
     assert {one.verdict for one in judge(stalling, 10.0)} == {"fit"}
 
 
-@pytest.mark.parametrize(("setting", "receivers", "replication"), [
-    ("", [], "no replica"),
-    ("", ["pg_basebackup", Receiver("cdc", is_logical=True)], "no replica"),
-    ("", ["a"], "asynchronous to a"),
-    ("*", ["a"], "synchronous to a"),
-    ("A, b", ["a"], "synchronous to a"),
-    ("first", ["first"], "synchronous to first"),
-    ('FIRST 2 ("db-1", "x, y")', ["DB-1", "x, y"], "synchronous to DB-1, x, y"),
-    ("2(a,b)", ["a", "b"], "synchronous to a, b"),
-    ("a, b", ["a", "b"], "partly asynchronous to a, b"),
-    ("a", ["a", "a"], "partly asynchronous to a, a"),
-    ("a", ["a", "b"], "partly asynchronous to a, b"),
-    ("ANY 1 (*)", ["a", "b"], "partly asynchronous to a, b"),
-    ("*", ["a", Receiver("cdc", is_logical=True)], "partly asynchronous to a"),
-    ("pg_receivewal", ["a", "pg_receivewal"], "asynchronous to a"),
-    ("any 2 (a, b)", ["a", "c"], "1 of 2 synchronous replicas connected"),
-])
+@pytest.mark.parametrize(
+    ("setting", "receivers", "replication"),
+    [
+        ("", [], "no replica"),
+        ("", ["pg_basebackup", Receiver("cdc", is_logical=True)], "no replica"),
+        ("", ["a"], "asynchronous to a"),
+        ("*", ["a"], "synchronous to a"),
+        ("A, b", ["a"], "synchronous to a"),
+        ("first", ["first"], "synchronous to first"),
+        ('FIRST 2 ("db-1", "x, y")', ["DB-1", "x, y"], "synchronous to DB-1, x, y"),
+        ("2(a,b)", ["a", "b"], "synchronous to a, b"),
+        ("a, b", ["a", "b"], "partly asynchronous to a, b"),
+        ("a", ["a", "a"], "partly asynchronous to a, a"),
+        ("a", ["a", "b"], "partly asynchronous to a, b"),
+        ("ANY 1 (*)", ["a", "b"], "partly asynchronous to a, b"),
+        ("*", ["a", Receiver("cdc", is_logical=True)], "partly asynchronous to a"),
+        ("pg_receivewal", ["a", "pg_receivewal"], "asynchronous to a"),
+        ("any 2 (a, b)", ["a", "c"], "1 of 2 synchronous replicas connected"),
+    ],
+)
 def test_lossless_is_justified_only_if_every_replica_confirms_every_commit(setting, receivers, replication):
     rows = [Receiver(one) if isinstance(one, str) else one for one in receivers]
     measured = replace(GOOD, receivers=rows, **with_settings(synchronous_standby_names=setting))
@@ -91,15 +105,18 @@ def test_lossless_is_justified_only_if_every_replica_confirms_every_commit(setti
     assert found[LOSSLESS].startswith("justified") == replication.startswith("synchronous")
 
 
-@pytest.mark.parametrize(("flags", "reason"), [
-    (["--takeover", "3s"], "--takeover needs --database"),
-    (["--database", "URL", "."], "leave them out with --database"),
-    (["--database", "URL", "--groups", "2"], "leave them out with --database"),
-    (["--database", "URL", "--takeover", "200ms"], "expected at least 1s"),
-    (["--database", ""], "--database is empty"),
-    (["--database", "mysql://app:s3cret@127.0.0.1/app"], "expected postgresql://"),
-    (["URL"], "name a database with --database URL"),
-])
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        (["--takeover", "3s"], "--takeover needs --database"),
+        (["--database", "URL", "."], "leave them out with --database"),
+        (["--database", "URL", "--groups", "2"], "leave them out with --database"),
+        (["--database", "URL", "--takeover", "200ms"], "expected at least 1s"),
+        (["--database", ""], "--database is empty"),
+        (["--database", "mysql://app:s3cret@127.0.0.1/app"], "expected postgresql://"),
+        (["URL"], "name a database with --database URL"),
+    ],
+)
 def test_options_that_do_not_fit_are_refused(flags, reason, capsys):
     url = "postgresql://app:s3cret@127.0.0.1:1/app"
     assert app.run(["check", "perf", *(url if one == "URL" else one for one in flags)]) == 2
@@ -115,7 +132,12 @@ def test_a_check_of_the_computer_loads_no_driver(tmp_path):
         "print([name for name in sys.modules if 'psycopg' in name])"
     )
     done = subprocess.run(
-        program(text), capture_output=True, text=True, timeout=GUARD_S, check=True, cwd=tmp_path,
+        program(text),
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
+        check=True,
+        cwd=tmp_path,
         env=environment(QUORATE_DATABASE="postgresql://127.0.0.1:1/app"),
     )
     assert "disk sync" in done.stdout

@@ -111,10 +111,18 @@ def test_a_name_for_a_replica_and_a_host_that_is_down_is_no_final_refusal(pair, 
     assert not isinstance(failed.value, Refused)
 
 
-@pytest.mark.parametrize(("right", "wrong"), [
-    (f"/{OWNER}:", "/nobody:"), (f":{PASSWORD}@", "@"), ("?", "x?"), ("?", "?sslmode=always"),
-    ("?", "?options=-c%20colour%3Dred"), ("?", "?service=none"), ("?", "?sslmode=require"),
-])
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [
+        (f"/{OWNER}:", "/nobody:"),
+        (f":{PASSWORD}@", "@"),
+        ("?", "x?"),
+        ("?", "?sslmode=always"),
+        ("?", "?options=-c%20colour%3Dred"),
+        ("?", "?service=none"),
+        ("?", "?sslmode=require"),
+    ],
+)
 def test_what_only_an_operator_can_mend_is_a_final_refusal(server, right, wrong):
     with connect(f"{server.url}?".replace(right, wrong)) as connection, pytest.raises(Refused):
         port_of(connection)

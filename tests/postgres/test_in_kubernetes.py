@@ -219,11 +219,14 @@ def made(api):
 
 @pytest.mark.usefixtures("pods")
 @pytest.mark.parametrize("has_stateful_set", [True, False])
-@pytest.mark.parametrize(("former", "change", "reason"), [
-    (ON_VOLUMES, ON_DATABASE, "data is on volumes"),
-    (ON_DATABASE, {"database": None}, "begin empty with volumes"),
-    (ON_DATABASE, {"database": {"schema": "other"}}, "begin empty with the schema other"),
-])
+@pytest.mark.parametrize(
+    ("former", "change", "reason"),
+    [
+        (ON_VOLUMES, ON_DATABASE, "data is on volumes"),
+        (ON_DATABASE, {"database": None}, "begin empty with volumes"),
+        (ON_DATABASE, {"database": {"schema": "other"}}, "begin empty with the schema other"),
+    ],
+)
 def test_the_controller_never_leaves_data_behind(api, former, change, reason, has_stateful_set):
     create(api, "Cluster", "shop", **former)
     with controlled(api):
@@ -234,7 +237,11 @@ def test_the_controller_never_leaves_data_behind(api, former, change, reason, ha
         api.remove(STATEFUL_SET)
     before = made(api)
     api.handle(
-        "PATCH", resource("clusters", "shop"), {}, {"spec": change}, "application/merge-patch+json",
+        "PATCH",
+        resource("clusters", "shop"),
+        {},
+        {"spec": change},
+        "application/merge-patch+json",
         checked=False,
     )
     with controlled(api):
@@ -251,14 +258,17 @@ def test_the_controller_creates_nothing_for_a_setting_that_does_not_apply(api):
     assert not made(api)
 
 
-@pytest.mark.parametrize(("report", "standby", "reason"), [
-    ({}, {}, None),
-    ({}, {"role": "loading"}, "NoStandby"),
-    ({}, {"silent_s": 30}, "NoStandby"),
-    ({}, {"name": "other-1"}, "NoStandby"),
-    ({"problem": "database db:5432/app: no answer"}, {}, "DatabaseFails"),
-    ({"lost_writes": "a client has seen more"}, {}, "LostWrites"),
-])
+@pytest.mark.parametrize(
+    ("report", "standby", "reason"),
+    [
+        ({}, {}, None),
+        ({}, {"role": "loading"}, "NoStandby"),
+        ({}, {"silent_s": 30}, "NoStandby"),
+        ({}, {"name": "other-1"}, "NoStandby"),
+        ({"problem": "database db:5432/app: no answer"}, {}, "DatabaseFails"),
+        ({"lost_writes": "a client has seen more"}, {}, "LostWrites"),
+    ],
+)
 def test_ready_pods_are_not_enough_for_a_ready_cluster(report, standby, reason):
     one = {"role": "standby", "silent_s": 0.5}  # The active process has not reported its new role yet.
     processes = [{**one, "name": "shop-0"}, {**one, "name": "shop-1", **standby}]

@@ -24,10 +24,15 @@ def without_its_replica():
 
 
 @pytest.mark.parametrize("ending", ["pg_cancel_backend", "pg_terminate_backend"])
-@pytest.mark.parametrize("setting", [
-    "synchronous_commit = on", "synchronous_commit = off", "synchronous_commit = local",
-    "client_min_messages = error",
-])
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "synchronous_commit = on",
+        "synchronous_commit = off",
+        "synchronous_commit = local",
+        "client_min_messages = error",
+    ],
+)
 def test_a_commit_whose_wait_for_the_replica_is_cancelled_is_not_acknowledged(
     without_its_replica, setting, ending
 ):

@@ -39,7 +39,8 @@ def definition(server, schema):
     # PostgreSQL 18 names the constraints NOT NULL after the partition.
     return [
         line.replace(schema, "").partition(" CONSTRAINT journal_")[0].partition(" NOT NULL")[0].rstrip(",")
-        for line in lines if not line.startswith(("\\", "--"))
+        for line in lines
+        if not line.startswith(("\\", "--"))
     ]
 
 
@@ -107,7 +108,8 @@ def test_a_report_that_has_waited_for_the_conversion_has_a_size(former):
 def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_path):
     code = take_former_release(tmp_path / "former", ON_DATABASE)
     with (
-        a_server(wal_level="logical") as server, a_cluster(server.url, tmp_path) as cluster,
+        a_server(wal_level="logical") as server,
+        a_cluster(server.url, tmp_path) as cluster,
         closing(Neighbours(free_port(2))) as neighbours,
     ):
         cluster.launch(0, code=code).wait_until_ready()
@@ -119,7 +121,8 @@ def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_pa
             cluster.launch(number, code=code).wait_until_ready()
         with (
             Writes(cluster.url, 16, 200_000, 3_000_000).running() as writes,
-            quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client, client.lock("held"),
+            quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client,
+            client.lock("held"),
         ):
 
             def goes_on_with(number):

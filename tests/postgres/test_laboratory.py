@@ -51,10 +51,17 @@ def test_an_episode_fails_if_a_failover_that_was_declared_lossless_loses_writes(
 
 @needs_a_server
 @pytest.mark.long("laboratory")
-@pytest.mark.parametrize(("statements", "problem"), [
-    ("BEGIN; LOCK quorate.processes; COMMIT", "the dump on the replica has failed"),
-    ("CREATE TABLE quorate.more (n int); INSERT INTO quorate.more VALUES (1)", "the subscriber has failed"),
-], ids=["lock", "table"])
+@pytest.mark.parametrize(
+    ("statements", "problem"),
+    [
+        ("BEGIN; LOCK quorate.processes; COMMIT", "the dump on the replica has failed"),
+        (
+            "CREATE TABLE quorate.more (n int); INSERT INTO quorate.more VALUES (1)",
+            "the subscriber has failed",
+        ),
+    ],
+    ids=["lock", "table"],
+)
 def test_an_episode_fails_if_it_disturbs_a_neighbour(tmp_path, statements, problem):
     result = play(Theme((lambda site, *_: site.server.sql(statements),)), ["counter"], "1", 0, tmp_path)
     assert problem in result.problems[0]
@@ -65,8 +72,21 @@ def test_an_episode_fails_if_it_disturbs_a_neighbour(tmp_path, statements, probl
 def test_the_journal_stays_within_its_bound_during_a_parallel_dump_that_can_be_restored(capsys, monkeypatch):
     monkeypatch.setitem(bound.PHASES, "parallel", bound.Dumps(1, 2, jobs=3))
     monkeypatch.setattr(bound, "QUIET_TURNS", 1)
-    main(["bound", "--minutes", "0.01", "--dumps", "parallel", "--store", "4", "--value-bytes", "500000",
-          "--rate", "30"])
+    main(
+        [
+            "bound",
+            "--minutes",
+            "0.01",
+            "--dumps",
+            "parallel",
+            "--store",
+            "4",
+            "--value-bytes",
+            "500000",
+            "--rate",
+            "30",
+        ]
+    )
     said = capsys.readouterr().out
     assert "1 dumps restored and recovered" in said
     assert "stayed within its bound" in said
@@ -78,7 +98,10 @@ def test_takeovers_are_measured_for_each_signal_and_load(capsys):
     main(["takeover", "--trials", "1", "--callers", "2"])
     lines = capsys.readouterr().out.splitlines()[1:]
     assert [line.partition(":")[0] for line in lines] == [
-        "KILL, idle", "TERM, idle", "KILL, 2 callers", "TERM, 2 callers",
+        "KILL, idle",
+        "TERM, idle",
+        "KILL, 2 callers",
+        "TERM, 2 callers",
     ]
 
 
@@ -90,13 +113,16 @@ def test_failovers_are_measured_with_and_without_the_active_process(capsys, monk
     assert [line.endswith(" s more") for line in capsys.readouterr().out.splitlines()[1:]] == [True, True]
 
 
-@pytest.mark.parametrize(("words", "reason"), [
-    (["faults", "--faults", "kill,flood"], "unknown fault 'flood': one of kill, "),
-    (["faults", "--minutes", "0"], "above 0"),
-    (["bound", "--dumps", "quick"], "one of none, slow, parallel, often"),
-    (["bound", "--value-bytes", "2"], "'2': expected 8 to "),
-    (["takeover", "--trials", "0"], "above 0"),
-])
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (["faults", "--faults", "kill,flood"], "unknown fault 'flood': one of kill, "),
+        (["faults", "--minutes", "0"], "above 0"),
+        (["bound", "--dumps", "quick"], "one of none, slow, parallel, often"),
+        (["bound", "--value-bytes", "2"], "'2': expected 8 to "),
+        (["takeover", "--trials", "0"], "above 0"),
+    ],
+)
 def test_bad_arguments_are_refused_with_the_remedy(words, reason, capsys):
     with pytest.raises(SystemExit, match="2"):
         main(words)

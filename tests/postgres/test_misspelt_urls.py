@@ -87,9 +87,10 @@ def test_a_url_in_the_place_of_another_argument_is_not_shown(words, capsys):
             assert not shows_password(capsys.readouterr().err), url
 
 
-@pytest.mark.parametrize("argument", [
-    "host=db password='Zebra7 Lantern9'", "password = Zebra7", "sslpassword=Zebra7", "PGPASSWORD=Zebra7",
-])
+@pytest.mark.parametrize(
+    "argument",
+    ["host=db password='Zebra7 Lantern9'", "password = Zebra7", "sslpassword=Zebra7", "PGPASSWORD=Zebra7"],
+)
 def test_a_list_of_parameters_in_the_place_of_another_argument_is_not_shown(argument, capsys):
     assert app.run(["serve", argument]) != 0
     assert not shows_password(capsys.readouterr().err)

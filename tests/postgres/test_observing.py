@@ -55,7 +55,8 @@ class Admin:
         """The values by name, with the values of their labels: ``database_role active``."""
         return {
             " ".join([sample.name.removeprefix("quorate_"), *sample.labels.values()]): sample.value
-            for family in text_string_to_metric_families(self.page("/metrics")) for sample in family.samples
+            for family in text_string_to_metric_families(self.page("/metrics"))
+            for sample in family.samples
         }
 
     def wait_for(self, wanted):
@@ -147,12 +148,18 @@ def test_a_standby_says_which_process_is_active(pair):
     assert f"p0 ({pair.addresses[0]}) is active" in text
 
 
-@pytest.mark.parametrize(("command", "remedy"), [
-    ("member add", "quorate serve --database"), ("member remove p1", "stop it with TERM"),
-    ("member remove database --background", "stop it with TERM"),
-    ("member replace p1", "quorate serve --database"), ("member spare-after", "--takeover"),
-    ("member spare-after 1m", "--takeover"), ("group move-leader 1 p1", "a standby takes over"),
-])
+@pytest.mark.parametrize(
+    ("command", "remedy"),
+    [
+        ("member add", "quorate serve --database"),
+        ("member remove p1", "stop it with TERM"),
+        ("member remove database --background", "stop it with TERM"),
+        ("member replace p1", "quorate serve --database"),
+        ("member spare-after", "--takeover"),
+        ("member spare-after 1m", "--takeover"),
+        ("group move-leader 1 p1", "a standby takes over"),
+    ],
+)
 def test_a_command_for_raft_nodes_is_refused_with_what_to_do_instead(pair, run, command, remedy):
     said = run(pair.url, *command.split(), code=1)
     assert "keeps its data in a database" in said
@@ -279,8 +286,17 @@ def test_no_output_has_the_password_even_after_failed_connections(server, place,
             monkeypatch.setenv(name, value)
         admin, address = Admin(), f"127.0.0.1:{free_port(1)}"
         flags += [
-            "--database-schema", schema, "--listen", address, "--groups", "1", "--takeover", "1s",
-            "--audit", str(tmp_path / "audit"), *admin.flags,
+            "--database-schema",
+            schema,
+            "--listen",
+            address,
+            "--groups",
+            "1",
+            "--takeover",
+            "1s",
+            "--audit",
+            str(tmp_path / "audit"),
+            *admin.flags,
         ]
         process = NodeProcess(flags, tmp_path / "log", log_level="debug")
         try:

@@ -19,21 +19,27 @@ pytestmark = pytest.mark.cluster
 URL = "postgresql://app:s3cret@127.0.0.1:1/app"
 
 
-@pytest.mark.parametrize(("flags", "reason"), [
-    (["--database", URL, "--join", "127.0.0.1:1"], "--join is for Raft nodes"),
-    (["--database", URL, "--cluster", "n1=127.0.0.1:1"], "--cluster is for Raft nodes"),
-    (["--database", URL, "--peer", "127.0.0.1:1"], "--peer is for Raft nodes"),
-    (["--database", URL, "--spare"], "--spare is for Raft nodes"),
-    (["--database", URL, "--replicas", "3"], "--replicas is for Raft nodes"),
-    (["--database", URL, "--takeover", "200ms"], "--takeover 200ms: expected at least 1s"),
-    (["--database", URL, "--database-schema", 'a"; DROP'], "expected up to 63 letters"),
-    (["--database", ""], "--database is empty"),
-    (["--database", "mysql://app:s3cret@db/app"], "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"),
-    (["--database", f"{URL}?sslmod=require"], "parameter number 1 is unknown: did you mean sslmode?"),
-    (["--name", "n1", "--data", "n1", "--takeover", "3"], "--takeover needs --database"),
-    ([URL], "unexpected argument"),
-    ([f"--databse={URL}"], "--databse"),
-])
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        (["--database", URL, "--join", "127.0.0.1:1"], "--join is for Raft nodes"),
+        (["--database", URL, "--cluster", "n1=127.0.0.1:1"], "--cluster is for Raft nodes"),
+        (["--database", URL, "--peer", "127.0.0.1:1"], "--peer is for Raft nodes"),
+        (["--database", URL, "--spare"], "--spare is for Raft nodes"),
+        (["--database", URL, "--replicas", "3"], "--replicas is for Raft nodes"),
+        (["--database", URL, "--takeover", "200ms"], "--takeover 200ms: expected at least 1s"),
+        (["--database", URL, "--database-schema", 'a"; DROP'], "expected up to 63 letters"),
+        (["--database", ""], "--database is empty"),
+        (
+            ["--database", "mysql://app:s3cret@db/app"],
+            "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE",
+        ),
+        (["--database", f"{URL}?sslmod=require"], "parameter number 1 is unknown: did you mean sslmode?"),
+        (["--name", "n1", "--data", "n1", "--takeover", "3"], "--takeover needs --database"),
+        ([URL], "unexpected argument"),
+        ([f"--databse={URL}"], "--databse"),
+    ],
+)
 def test_options_that_do_not_fit_a_database_are_refused(flags, reason, capsys):
     assert app.run(["serve", "--listen", "127.0.0.1:1", *flags]) == 2
     said = capsys.readouterr().err
@@ -53,10 +59,20 @@ def test_a_database_that_a_file_gives_as_a_table_does_not_show_its_password(tmp_
     assert "database = …: expected text in quotes" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("password", [
-    "left@right", "left/right", "12/right", "left?right", "left%right", "left right", "l@e/f?t=right",
-    "left:right@", "[left/right",
-])
+@pytest.mark.parametrize(
+    "password",
+    [
+        "left@right",
+        "left/right",
+        "12/right",
+        "left?right",
+        "left%right",
+        "left right",
+        "l@e/f?t=right",
+        "left:right@",
+        "[left/right",
+    ],
+)
 def test_a_password_that_breaks_its_url_appears_in_no_message(password):
     try:
         shown = {**parse_url(f"postgresql://app:{password}@db/app"), "password": ""}
@@ -66,10 +82,17 @@ def test_a_password_that_breaks_its_url_appears_in_no_message(password):
     assert "right" not in str(shown)
 
 
-@pytest.mark.parametrize("url", [
-    "postgres://db/app", "POSTGRESQL://db/app", "postgresql+psycopg://db/app", "jdbc:postgresql://db/app",
-    " postgresql://db/app\r\n", "host=db dbname=app",
-])
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgres://db/app",
+        "POSTGRESQL://db/app",
+        "postgresql+psycopg://db/app",
+        "jdbc:postgresql://db/app",
+        " postgresql://db/app\r\n",
+        "host=db dbname=app",
+    ],
+)
 def test_the_usual_forms_of_a_url_name_the_same_database(url):
     assert parse_url(url) == {"host": "db", "dbname": "app"}
 
@@ -86,7 +109,10 @@ def test_variables_and_a_password_file_work_as_with_psql(server, tmp_path, monke
     (tmp_path / "pgpass").write_text(f"127.0.0.1:{server.port}:{OWNER}:{OWNER}:{PASSWORD}\n")
     (tmp_path / "pgpass").chmod(0o600)
     variables = {
-        "QUORATE_DATABASE": "postgresql://", "PGHOST": "127.0.0.1", "PGPORT": server.port, "PGUSER": OWNER,
+        "QUORATE_DATABASE": "postgresql://",
+        "PGHOST": "127.0.0.1",
+        "PGPORT": server.port,
+        "PGUSER": OWNER,
         "PGPASSFILE": tmp_path / "pgpass",
     }
     for name, value in variables.items():

@@ -148,11 +148,16 @@ def test_a_standby_without_its_database_refuses_new_clients_until_it_has_it_agai
 
 
 @slow
-@pytest.mark.parametrize(("hosts", "reason"), [
-    (["127.0.0.1", "127.0.0.2"], None), (["127.0.0.1"], "its certificate does not name 127.0.0.2"),
-    (None, "only one of the two uses TLS"), (["127.0.0.1", "127.0.0.2"], "--allow-plaintext"),
-    (["127.0.0.1", "127.0.0.2"], "--allow-token-only"),
-])
+@pytest.mark.parametrize(
+    ("hosts", "reason"),
+    [
+        (["127.0.0.1", "127.0.0.2"], None),
+        (["127.0.0.1"], "its certificate does not name 127.0.0.2"),
+        (None, "only one of the two uses TLS"),
+        (["127.0.0.1", "127.0.0.2"], "--allow-plaintext"),
+        (["127.0.0.1", "127.0.0.2"], "--allow-token-only"),
+    ],
+)
 def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_process(
     cluster, tmp_path, hosts, reason
 ):

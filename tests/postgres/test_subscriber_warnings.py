@@ -10,9 +10,10 @@ from tests.postgres import journals
 pytestmark = pytest.mark.long("faults")
 
 
-@pytest.mark.parametrize(("what", "warns"), [
-    ("ALL TABLES", True), ("TABLES IN SCHEMA {schema}", True), ("TABLES IN SCHEMA public", False),
-])
+@pytest.mark.parametrize(
+    ("what", "warns"),
+    [("ALL TABLES", True), ("TABLES IN SCHEMA {schema}", True), ("TABLES IN SCHEMA public", False)],
+)
 def test_the_first_start_warns_only_if_the_journal_is_published(what, warns, monkeypatch):
     schema = new_schema()
     monkeypatch.setattr(journals, "new_schema", lambda: schema)

@@ -34,7 +34,9 @@ def _named(kind: str) -> str:
 
 
 NAMES: Final = {
-    MapMachine.TYPE: _named("map"), Counter.TYPE: _named("counter"), SetMachine.TYPE: _named("set"),
+    MapMachine.TYPE: _named("map"),
+    Counter.TYPE: _named("counter"),
+    SetMachine.TYPE: _named("set"),
     Queue.TYPE: _named("queue"),
 }
 
@@ -111,8 +113,12 @@ class Do(NamedTuple):
 
 
 SENDS: Final = st.builds(
-    Send, back=st.integers(0, 20) | st.just(0), count=st.integers(1, 20) | st.just(BATCH_COMMANDS_MAX),
-    acknowledged=st.integers(0, 12), exceptions=st.integers(0, 255), alone=st.booleans(),
+    Send,
+    back=st.integers(0, 20) | st.just(0),
+    count=st.integers(1, 20) | st.just(BATCH_COMMANDS_MAX),
+    acknowledged=st.integers(0, 12),
+    exceptions=st.integers(0, 255),
+    alone=st.booleans(),
     joined=st.booleans(),
 )
 DOINGS: Final = st.builds(Do, st.sampled_from(["flush", "reload", "time"]), st.sampled_from([1, 60, 6000]))
@@ -145,10 +151,23 @@ class Side:
                 SLOT, self.ids[kind.type], 0, kind.type, kind.op, items, sequence, floor, exceptions
             )
         ((args, body),) = items
-        return encode_command(Command(
-            session.id, session.number, SLOT, 1, sequence, floor, self.ids[kind.type], 0, kind.type, kind.op,
-            exceptions, args, body,
-        ))
+        return encode_command(
+            Command(
+                session.id,
+                session.number,
+                SLOT,
+                1,
+                sequence,
+                floor,
+                self.ids[kind.type],
+                0,
+                kind.type,
+                kind.op,
+                exceptions,
+                args,
+                body,
+            )
+        )
 
     def everything(self) -> Any:
         """Rows, revision, events, and what others were answered."""
@@ -225,7 +244,9 @@ class Pair:
 @example(
     [(Kind(Counter.TYPE, counter.Op.ADD), [([1], b"")] * 12)],
     [
-        Send(0, 3, 0, 0, True, True), Send(2, 9, 0, 1, False, True), Do("reload"),
+        Send(0, 3, 0, 0, True, True),
+        Send(2, 9, 0, 1, False, True),
+        Do("reload"),
         Send(5, 9, 3, 0, False, True),
     ],
     0,

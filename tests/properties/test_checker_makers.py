@@ -41,9 +41,13 @@ class Made:
                 known = is_made and random.random() < 0.8
                 call.outcome = "ok" if known else "info"
                 call.end_line = line
-                call.result = len(happened) if known and happened[-1][:2] == self._key(call) and (
-                    happened[-1][2] == line and random.random() < 0.3
-                ) else None
+                call.result = (
+                    len(happened)
+                    if known
+                    and happened[-1][:2] == self._key(call)
+                    and (happened[-1][2] == line and random.random() < 0.3)
+                    else None
+                )
                 self._add(call)
         for call, _ in running:
             self._add(call)

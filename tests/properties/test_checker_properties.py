@@ -245,8 +245,18 @@ def arguments(kind: str, op: str, random: Random, fresh: int) -> list[Any]:
 
 DRAWN: Final = {
     "register": ("set", "get", "entry", "compare_and_set", "get_and_set", "replace", "unset"),
-    "map": ("put", "get", "entry", "put_if_absent", "compare_and_set", "remove", "replace", "contains",
-            "increment", "get_and_put"),
+    "map": (
+        "put",
+        "get",
+        "entry",
+        "put_if_absent",
+        "compare_and_set",
+        "remove",
+        "replace",
+        "contains",
+        "increment",
+        "get_and_put",
+    ),
     "whole map": ("put", "get", "entry", "get_and_put", "replace", "remove", "size", "items", "clear"),
     "counter": ("get", "add", "increment", "set", "compare_and_set", "get_and_add"),
     "set": ("add", "remove", "contains"),

@@ -47,11 +47,30 @@ PRIMITIVES = st.builds(PrimitiveId, U16, U64)
 ARGUMENTS = st.lists(st.binary(max_size=30) | st.integers(0, 1000), max_size=3)
 BODIES = st.binary(max_size=300)
 HEADERS = st.tuples(
-    st.binary(min_size=16, max_size=16), U64, U16, U32, U64, U64, PRIMITIVES, U16, st.integers(3, 255), U8,
+    st.binary(min_size=16, max_size=16),
+    U64,
+    U16,
+    U32,
+    U64,
+    U64,
+    PRIMITIVES,
+    U16,
+    st.integers(3, 255),
+    U8,
     st.lists(U64, max_size=3).map(tuple),
 )
 MESSAGE_FIELDS = (
-    "kind", "sender", "receiver", "term", "index", "log_term", "commit", "reject", "hint", "context", "clock",
+    "kind",
+    "sender",
+    "receiver",
+    "term",
+    "index",
+    "log_term",
+    "commit",
+    "reject",
+    "hint",
+    "context",
+    "clock",
 )
 
 

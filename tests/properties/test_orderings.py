@@ -26,8 +26,13 @@ from quorate.shards.replica.system.state import PlacedReplica
 from tests.helpers.chance import TIMES
 
 CONFIG = Config(
-    election_ticks=8, heartbeat_ticks=2, append_bytes_max=200, inflight_bytes_max=800,
-    committed_bytes_max=300, tail_bytes_max=300, commit_trail_max=8,
+    election_ticks=8,
+    heartbeat_ticks=2,
+    append_bytes_max=200,
+    inflight_bytes_max=800,
+    committed_bytes_max=300,
+    tail_bytes_max=300,
+    commit_trail_max=8,
 )
 
 
@@ -68,8 +73,15 @@ class Node:
     def open(self, *, unsynced):
         image, world = self.written, self.world
         self.replica = open_replica(
-            world.ordering, self.id, image.membership, image.hard, self, image.applied, CONFIG,
-            random.Random(world.random.random()), unsynced=unsynced,
+            world.ordering,
+            self.id,
+            image.membership,
+            image.hard,
+            self,
+            image.applied,
+            CONFIG,
+            random.Random(world.random.random()),
+            unsynced=unsynced,
         )
         self.floors, self.proposed, self.no_ops = {}, {}, Counter()
 
@@ -189,9 +201,16 @@ class World:
             if self.random.random() > self.loss:
                 self.deliver(message)
         for share, action in (
-            (0.35, node.carry_out), (0.38, node.sync), (0.07, node.replica.tick), (0.12, node.propose),
-            (0.02, node.read), (0.048, node.lead), (0.003, node.crash), (0.003, self.replace),
-            (0.002, lambda: node.replica.unreachable(other)), (0.002, lambda: node.replica.transfer(other)),
+            (0.35, node.carry_out),
+            (0.38, node.sync),
+            (0.07, node.replica.tick),
+            (0.12, node.propose),
+            (0.02, node.read),
+            (0.048, node.lead),
+            (0.003, node.crash),
+            (0.003, self.replace),
+            (0.002, lambda: node.replica.unreachable(other)),
+            (0.002, lambda: node.replica.transfer(other)),
             (0.002, lambda: node.replica.campaign(force=True)),
         ):
             draw -= share

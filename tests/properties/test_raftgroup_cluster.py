@@ -24,8 +24,14 @@ from quorate.raftgroup.types import (
 )
 
 CONFIG = Config(
-    election_ticks=6, heartbeat_ticks=2, append_bytes_max=200, inflight_messages_max=3,
-    inflight_bytes_max=800, committed_bytes_max=300, tail_bytes_max=600, commit_trail_max=8,
+    election_ticks=6,
+    heartbeat_ticks=2,
+    append_bytes_max=200,
+    inflight_messages_max=3,
+    inflight_bytes_max=800,
+    committed_bytes_max=300,
+    tail_bytes_max=600,
+    commit_trail_max=8,
 )
 WIRE_MAX = 60
 AFTER_SYNC = {MessageKind.VOTE, MessageKind.VOTE_REPLY, MessageKind.APPEND_REPLY}
@@ -61,7 +67,12 @@ class Node:
     def start(self) -> None:
         self.life += 1
         self.replica = Replica(
-            self.id, self.world.membership, self.hard, self, self.applied, CONFIG,
+            self.id,
+            self.world.membership,
+            self.hard,
+            self,
+            self.applied,
+            CONFIG,
             random.Random(f"{self.world.seed}/{self.id}/{self.life}"),
         )
 
@@ -254,8 +265,10 @@ class World:
                     goal = None
                 elif all(node.applied >= goal for node in self.nodes.values()):
                     return
-                elif not any(node.replica and node.replica.term == term and node.replica.role == Role.LEADER
-                             for node in self.nodes.values()):
+                elif not any(
+                    node.replica and node.replica.term == term and node.replica.role == Role.LEADER
+                    for node in self.nodes.values()
+                ):
                     goal = None
         raise AssertionError("no progress after healing")
 

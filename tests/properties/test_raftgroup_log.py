@@ -57,9 +57,7 @@ class LogMachine(RuleBasedStateMachine):
     @rule(count=st.integers(1, 5))
     def extend(self, count: int) -> None:
         end = len(self.model) + 1
-        entries = [
-            Entry(Term(self.term), Index(end + at), EntryKind.NORMAL, b"") for at in range(count)
-        ]
+        entries = [Entry(Term(self.term), Index(end + at), EntryKind.NORMAL, b"") for at in range(count)]
         self.model += entries
         self.log.extend(entries)
 

@@ -10,9 +10,7 @@ from hypothesis import strategies as st
 from quorate.raftgroup.quorum import Vote, joint_index, joint_vote, majority_index, majority_vote
 from quorate.raftgroup.types import Membership, ReplicaId
 
-VOTERS = st.lists(
-    st.integers(1, 9).map(ReplicaId), min_size=1, max_size=7, unique=True
-).map(tuple)
+VOTERS = st.lists(st.integers(1, 9).map(ReplicaId), min_size=1, max_size=7, unique=True).map(tuple)
 REACHED = st.dictionaries(st.integers(1, 9).map(ReplicaId), st.integers(0, 12))
 VOTES = st.dictionaries(st.integers(1, 9).map(ReplicaId), st.booleans())
 MEMBERSHIPS = st.builds(Membership, VOTERS, st.one_of(st.just(()), VOTERS))

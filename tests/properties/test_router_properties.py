@@ -91,9 +91,9 @@ def test_payloads_survive_encoding(
 
 PARTS = st.lists(st.builds(encode_answer, st.integers(0, 255), U64, st.binary(max_size=9)), max_size=5)
 RUNS = st.builds(encode_batch_ok, st.integers(0, 70), U64)
-ANSWERS = st.lists(
-    st.tuples(U64, st.binary(max_size=30) | PARTS.map(encode_batch_answer) | RUNS)
-).map(lambda answers: encode_answers(answers)[8:])
+ANSWERS = st.lists(st.tuples(U64, st.binary(max_size=30) | PARTS.map(encode_batch_answer) | RUNS)).map(
+    lambda answers: encode_answers(answers)[8:]
+)
 
 
 def _expanded(request: int, data: bytes) -> Iterator[tuple[int, Answer | None]]:
@@ -147,10 +147,19 @@ def test_the_answer_reader_agrees_with_the_decoder(payload: bytes) -> None:
 
 
 COMMANDS = st.builds(
-    Command, session_id=st.binary(min_size=16, max_size=16), number=U64, slot=U16,
-    epoch=U32, sequence=U64, acknowledged=U64, primitive=st.builds(PrimitiveId, U16, U64),
-    partition=U16, type=st.integers(2, 255), op=st.integers(0, 255),
-    exceptions=st.lists(U64, max_size=3).map(tuple), args=st.lists(st.binary(max_size=20), max_size=2),
+    Command,
+    session_id=st.binary(min_size=16, max_size=16),
+    number=U64,
+    slot=U16,
+    epoch=U32,
+    sequence=U64,
+    acknowledged=U64,
+    primitive=st.builds(PrimitiveId, U16, U64),
+    partition=U16,
+    type=st.integers(2, 255),
+    op=st.integers(0, 255),
+    exceptions=st.lists(U64, max_size=3).map(tuple),
+    args=st.lists(st.binary(max_size=20), max_size=2),
     body=st.binary(),
 )
 
@@ -166,9 +175,7 @@ def test_a_call_encodes_its_command(command: Command) -> None:
 
 
 @given(st.lists(st.sets(st.integers(1, 12), min_size=1), min_size=1, max_size=6), st.integers(1, 300))
-def test_shares_stay_even_and_few_slots_move_when_groups_change(
-    changes: list[set[int]], slots: int
-) -> None:
+def test_shares_stay_even_and_few_slots_move_when_groups_change(changes: list[set[int]], slots: int) -> None:
     table: list[int | None] = [None] * slots
     for members in changes:
         after = rebalance(table, [GroupId(group) for group in members])

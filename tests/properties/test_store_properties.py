@@ -268,4 +268,3 @@ def test_store_with_a_faulty_log_refuses_or_opens_with_a_prefix(found: list[tupl
         entries = store.log(GROUPS[1]).entries(Index(1), Index(last + 1), 1 << 20) if last else ()
         assert [entry.data for entry in entries] == [b"%d" % number for number in range(1, last + 1)]
         store.close()
-

@@ -95,9 +95,22 @@ def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
     (folder / "test_sample.py").write_text(text)
     (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  interpreted\n  long\n")
     return run(
-        sys.executable, "-P", compiled.__file__, "-p", "tests.parts", "-p", "tests.seeding", "--part", QUICK,
-        "-p", "tests.completeness", "--dist=loadfile", "--max-worker-restart=0", "--tx=popen",
-        f"--tx=popen//python={ROOT}/.venv/bin/python", folder,
+        sys.executable,
+        "-P",
+        compiled.__file__,
+        "-p",
+        "tests.parts",
+        "-p",
+        "tests.seeding",
+        "--part",
+        QUICK,
+        "-p",
+        "tests.completeness",
+        "--dist=loadfile",
+        "--max-worker-restart=0",
+        "--tx=popen",
+        f"--tx=popen//python={ROOT}/.venv/bin/python",
+        folder,
     )
 
 
@@ -119,11 +132,14 @@ def test_a_worker_that_dies_while_it_imports_fails_the_run(tmp_path: Path, is_co
 
 
 @pytest.mark.long("laboratory")
-@pytest.mark.parametrize(("mark", "message"), [
-    ("getattr(pytest.mark, 'interpreted')", "write pytest.mark.interpreted"),
-    ("pytest.mark.long('slow')", "the mark long needs one of"),
-    ("pytest.mark.long('faults', but_first=True)", "only with parametrize"),
-])
+@pytest.mark.parametrize(
+    ("mark", "message"),
+    [
+        ("getattr(pytest.mark, 'interpreted')", "write pytest.mark.interpreted"),
+        ("pytest.mark.long('slow')", "the mark long needs one of"),
+        ("pytest.mark.long('faults', but_first=True)", "only with parametrize"),
+    ],
+)
 def test_a_mark_that_would_hide_a_test_fails_the_run(tmp_path: Path, mark: str, message: str) -> None:
     done = run_sample(tmp_path, f"import pytest\n@{mark}\ndef test_hidden(): pass")
     assert done.returncode != 0

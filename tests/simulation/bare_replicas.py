@@ -53,8 +53,12 @@ class BareHost:
         self.store = SimStore(self.disk)
         self.clock = world.clocks[node]
         self.syncer = SimSyncer(
-            world.heap, self.disk, world.seed.stream(f"sync/{node}/{boot}"), done=self._synced,
-            failed=lambda: world.stop_failed(node), delay_ms=world.sync_ms[node],
+            world.heap,
+            self.disk,
+            world.seed.stream(f"sync/{node}/{boot}"),
+            done=self._synced,
+            failed=lambda: world.stop_failed(node),
+            delay_ms=world.sync_ms[node],
         )
         self.alive = True
         self.frozen = False
@@ -65,8 +69,14 @@ class BareHost:
         self.digest = int.from_bytes(row or b"", "big")
         """The digest of all applied entries, in order."""
         self.replica = open_replica(
-            world.ordering, stored.identity.replica, stored.membership, stored.hard_state, self.log,
-            stored.applied, world.config, world.seed.stream(f"replica/{node}/{boot}"),
+            world.ordering,
+            stored.identity.replica,
+            stored.membership,
+            stored.hard_state,
+            self.log,
+            stored.applied,
+            world.config,
+            world.seed.stream(f"replica/{node}/{boot}"),
         )
         world.checks.started(self.replica.id)
         self._held: list[tuple[int, list[Message]]] = []
@@ -154,8 +164,14 @@ class BareHost:
             self._refused = None
             then()
         while self._refused is None and (ready := self.replica.ready()) is not None:
-            self._carry_out(ready.hard_state, ready.entries, ready.messages, ready.messages_after_sync,
-                            ready.committed, ready.must_sync)
+            self._carry_out(
+                ready.hard_state,
+                ready.entries,
+                ready.messages,
+                ready.messages_after_sync,
+                ready.committed,
+                ready.must_sync,
+            )
             for state in ready.reads:
                 self.judge_read(state.index, self._reads.pop(state.context))
             for context in ready.lost_reads:
@@ -163,8 +179,13 @@ class BareHost:
         self.world.check(self)
 
     def _carry_out(
-        self, hard_state: HardState | None, entries: Sequence[Entry], now: list[Message],
-        later: list[Message], committed: Sequence[Entry], must_sync: bool,
+        self,
+        hard_state: HardState | None,
+        entries: Sequence[Entry],
+        now: list[Message],
+        later: list[Message],
+        committed: Sequence[Entry],
+        must_sync: bool,
     ) -> None:
         self._send(now)
         batch = self.store.batch(self.store.last_round + 1)
@@ -244,8 +265,13 @@ class BareWorld(Hosts[Message, BareHost]):
     """A group of ``count`` replicas, one on each node, with a plan of faults."""
 
     def __init__(
-        self, number: int, count: int, fault_ms: int, echo: Callable[[str], None] | None = None,
-        plan: Plan | None = None, ordering: str = RAFT,
+        self,
+        number: int,
+        count: int,
+        fault_ms: int,
+        echo: Callable[[str], None] | None = None,
+        plan: Plan | None = None,
+        ordering: str = RAFT,
     ) -> None:
         self.ordering = ordering
         heap = Heap()
@@ -348,7 +374,8 @@ class BareWorld(Hosts[Message, BareHost]):
     def _converged(self, beyond: Index) -> bool:
         states = {(host.replica.applied, host.digest) for host in self.up.values()}
         return (
-            len(self.up) == len(self.nodes) and len(states) == 1
+            len(self.up) == len(self.nodes)
+            and len(states) == 1
             and min(host.replica.applied for host in self.up.values()) > beyond
         )
 
@@ -360,8 +387,14 @@ class BareWorld(Hosts[Message, BareHost]):
 
 
 def run_bare(
-    number: int, *, count: int = 3, fault_ms: int = 8000, heal_ms: int = 20_000,
-    echo: Callable[[str], None] | None = None, plan: Plan | None = None, ordering: str = RAFT,
+    number: int,
+    *,
+    count: int = 3,
+    fault_ms: int = 8000,
+    heal_ms: int = 20_000,
+    echo: Callable[[str], None] | None = None,
+    plan: Plan | None = None,
+    ordering: str = RAFT,
 ) -> BareWorld:
     """Runs a seed. ``plan``: these faults instead of those that the seed draws. Raises
     :class:`InvariantViolation` if an invariant does not hold."""

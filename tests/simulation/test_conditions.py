@@ -53,10 +53,15 @@ def noticed(setting: Setting, first: int, count: int) -> str:
 
 @pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
-@pytest.mark.parametrize("bug", [
-    "condition-not-looked-at", "absence-not-looked-at", "previous-is-the-new-one",
-    "counter-compares-with-zero",
-])
+@pytest.mark.parametrize(
+    "bug",
+    [
+        "condition-not-looked-at",
+        "absence-not-looked-at",
+        "previous-is-the-new-one",
+        "counter-compares-with-zero",
+    ],
+)
 def test_planted_conditions_that_do_not_hold_are_noticed(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, bug)
     assert "fits nowhere" in noticed(replace(ALONE, workloads=("conditions",)), 0, 10)
@@ -82,6 +87,9 @@ def test_planted_reads_without_a_quorum_are_noticed(monkeypatch: pytest.MonkeyPa
     plant(monkeypatch, "readindex-without-a-quorum")
     said = noticed(DEPOSED, 117, 10)
     stale = (
-        "but must have at least", "is ahead of the group", "its client had seen", "has an earlier position"
+        "but must have at least",
+        "is ahead of the group",
+        "its client had seen",
+        "has an earlier position",
     )
     assert any(text in said for text in stale), said

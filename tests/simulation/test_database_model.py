@@ -45,9 +45,12 @@ def test_the_model_takes_keeps_and_frees_the_same_records_as_postgres():
             head, turns = model.head, random.random() < 0.2
             record = Record(
                 head.seq + random.choice((*[1] * 20, 0, 2)),
-                random.choice((*[head.writer] * 9, random.randbytes(16))), CLUSTER,
-                began if not turns and random.random() < 0.2 else head.base, 1,
-                random.randbytes(random.choice((0, 9))), turns,
+                random.choice((*[head.writer] * 9, random.randbytes(16))),
+                CLUSTER,
+                began if not turns and random.random() < 0.2 else head.base,
+                1,
+                random.randbytes(random.choice((0, 9))),
+                turns,
             )
             given = record, random.choice((*[head.writer] * 20, CLUSTER)), random.choice((*[1] * 20, 2))
             taken = is_taken(lambda given=given: model.append(*given))

@@ -26,10 +26,19 @@ class Stage:
     def __init__(self, stack, ballast_bytes=0, **settings):
         self.heap, self.seed, self.lines = Heap(), Seed(0), []
         self.trace = Trace(self.heap, self.lines.append)
-        self.cluster = stack.enter_context(closing(DatabaseCluster(
-            self.heap, self.trace, self.seed, processes=2, groups=1, ballast_bytes=ballast_bytes,
-            settings=RoleSettings("", "", takeover_ms=TAKEOVER_MS, **settings),
-        )))
+        self.cluster = stack.enter_context(
+            closing(
+                DatabaseCluster(
+                    self.heap,
+                    self.trace,
+                    self.seed,
+                    processes=2,
+                    groups=1,
+                    ballast_bytes=ballast_bytes,
+                    settings=RoleSettings("", "", takeover_ms=TAKEOVER_MS, **settings),
+                )
+            )
+        )
         self.server, self.cuts = self.cluster.server, self.cluster.conditions.cuts
         self.first, self.second = self.cluster.nodes
         self._listeners, self._clients = {}, 0
@@ -56,8 +65,13 @@ class Stage:
         """A client that reaches only these processes."""
         self._clients += 1
         return SimClient(
-            number=self._clients, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
-            listeners=_Some(self._listeners, nodes), timeout_ms=timeout_ms,
+            number=self._clients,
+            heap=self.heap,
+            trace=self.trace,
+            seed=self.seed,
+            cluster=self.cluster,
+            listeners=_Some(self._listeners, nodes),
+            timeout_ms=timeout_ms,
             addresses=[address for address, node in self.cluster.addresses.items() if node in nodes],
         )
 

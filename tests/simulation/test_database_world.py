@@ -84,12 +84,15 @@ def test_traces_and_seed_files_of_raft_name_no_backend():
     assert Setting.of_plain(PLAIN.as_plain()) == PLAIN
 
 
-@pytest.mark.parametrize(("words", "said"), [
-    (["--backend", "mysql"], "mysql"),
-    (["--backend", "postgres", "--replicas", "3"], "--replicas does not apply to --backend postgres"),
-    (["--backend", "postgres", "--faults", "split"], "unknown fault 'split': one of async_failover, "),
-    (["--faults", "outage"], "unknown fault 'outage': one of bridge, "),
-])
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["--backend", "mysql"], "mysql"),
+        (["--backend", "postgres", "--replicas", "3"], "--replicas does not apply to --backend postgres"),
+        (["--backend", "postgres", "--faults", "split"], "unknown fault 'split': one of async_failover, "),
+        (["--faults", "outage"], "unknown fault 'outage': one of bridge, "),
+    ],
+)
 def test_options_of_the_other_backend_are_refused(words, said, capsys):
     assert run(["simulate", "--seed", "1", *words]) == 2
     assert said in capsys.readouterr().err
@@ -102,8 +105,11 @@ def test_a_recorded_seed_on_a_database_is_the_same_run_on_any_hash_seed_and_disk
     assert run(["simulate", "--backend", "postgres", "--seed", "3", "--verbose", "--record", str(file)]) == 0
     assert decode(file.read_text()).setting == Setting.draw(3, "postgres")
     again = subprocess.run(
-        [sys.executable, "-P", "-m", "quorate", "simulate", "--replay", file, "--verbose"], check=True,
-        env={"PYTHONHASHSEED": "5", "TMPDIR": str(caches)}, stdout=subprocess.PIPE, text=True,
+        [sys.executable, "-P", "-m", "quorate", "simulate", "--replay", file, "--verbose"],
+        check=True,
+        env={"PYTHONHASHSEED": "5", "TMPDIR": str(caches)},
+        stdout=subprocess.PIPE,
+        text=True,
     )
     assert again.stdout == capsys.readouterr().out
     assert not list(caches.iterdir())

@@ -112,5 +112,3 @@ def test_planted_difference_between_replicas_is_noticed(monkeypatch: pytest.Monk
 def test_planted_end_of_a_session_that_wakes_no_waiter_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "session-end-wakes-nobody")
     assert "no progress" in noticed(replace(LOCK, faults=("client",)))
-
-

@@ -55,9 +55,7 @@ def test_a_death_during_a_snapshot_loses_nothing() -> None:
     struck = 0
     for seed in (510, 511):
         away = [Fault(2000, "isolate", 1500, {"pairs": [(3, 1), (1, 3), (3, 2), (2, 3)]})]
-        deaths = [
-            Fault(2000, "failpoint", 3000, {"node": 3, "point": SNAPSHOTS[seed % 2], "hits": 1})
-        ]
+        deaths = [Fault(2000, "failpoint", 3000, {"node": 3, "point": SNAPSHOTS[seed % 2], "hits": 1})]
         struck += run_seed(seed, PLAIN, plan=(*away, *deaths)).cluster.failpoints.struck.total()
     assert struck == len(SNAPSHOTS)
 
@@ -137,7 +135,10 @@ def test_same_seeds_give_the_same_traces_twice_and_on_two_hash_seeds() -> None:
     summaries = {
         subprocess.run(
             [sys.executable, *where, "-m", "quorate", "simulate", "--replay", "/dev/stdin", "--verbose"],
-            env={"PYTHONHASHSEED": hashes}, check=True, stdout=subprocess.PIPE, text=True,
+            env={"PYTHONHASHSEED": hashes},
+            check=True,
+            stdout=subprocess.PIPE,
+            text=True,
             input=_file(22),
         ).stdout
         for hashes, where in (("5", []), ("6", ["-P"]))  # -P takes the core that is tested, not the sources.

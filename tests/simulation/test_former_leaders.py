@@ -118,8 +118,13 @@ class Stage:
 
     def _client(self, number: int) -> SimClient:
         return SimClient(
-            number=number, heap=self._heap, trace=self._trace, seed=self._seed, cluster=self.cluster,
-            listeners=self._reached[number], timeout_ms=TIMEOUT_MS,
+            number=number,
+            heap=self._heap,
+            trace=self._trace,
+            seed=self._seed,
+            cluster=self.cluster,
+            listeners=self._reached[number],
+            timeout_ms=TIMEOUT_MS,
             addresses=[node.client_address for node in self.cluster.founding.nodes],
         )
 

@@ -13,10 +13,16 @@ LOSSY = Setting(
 
 
 @pytest.mark.long("seeds", but_first=True)
-@pytest.mark.parametrize("faults", [
-    ("weather",), ("weather", "crash", "crash_all", "isolate", "transfer_storm", "failpoint"),
-    ("weather", "join", "leave", "lose", "crash"), ("weather", "move", "new_group", "merge", "transfer"),
-], ids="-".join)
+@pytest.mark.parametrize(
+    "faults",
+    [
+        ("weather",),
+        ("weather", "crash", "crash_all", "isolate", "transfer_storm", "failpoint"),
+        ("weather", "join", "leave", "lose", "crash"),
+        ("weather", "move", "new_group", "merge", "transfer"),
+    ],
+    ids="-".join,
+)
 def test_locks_and_counters_hold_while_messages_are_lost(faults: tuple[str, ...]) -> None:
     setting = Setting.of_plain({**LOSSY.as_plain(), "faults": faults})
     for seed in range(2 * TIMES):

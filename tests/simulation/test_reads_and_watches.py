@@ -46,8 +46,9 @@ def test_planted_clocks_that_stop_while_their_machine_sleeps_are_noticed(
         set_frozen(self, node, frozen)
 
     monkeypatch.setattr(Hosts, "set_frozen", asleep)
-    setting = replace(READS, callers=4, clients=5, groups=1, faults=("freeze",), fault_ms=6000,
-                      sessions_ms=(5000, 20_000))
+    setting = replace(
+        READS, callers=4, clients=5, groups=1, faults=("freeze",), fault_ms=6000, sessions_ms=(5000, 20_000)
+    )
     with pytest.raises(HistoryViolation, match="but must have at least"):
         for seed in (106, *range(60)):  # About one seed in sixty notices it.
             run_seed(seed, setting)

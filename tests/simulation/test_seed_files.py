@@ -48,9 +48,26 @@ def test_a_planted_bug_is_shrunk_to_the_faults_that_it_needs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     number, file = failing_seed(), tmp_path / "seed.json"
-    options = ["--groups", "1", "--workloads", "lock", "--fault-ms", "5000", "--heal-ms", "10000",
-               "--faults", "client,weather", "--nodes", "3", "--replicas", "3", "--clients", "3",
-               "--callers", "2"]
+    options = [
+        "--groups",
+        "1",
+        "--workloads",
+        "lock",
+        "--fault-ms",
+        "5000",
+        "--heal-ms",
+        "10000",
+        "--faults",
+        "client,weather",
+        "--nodes",
+        "3",
+        "--replicas",
+        "3",
+        "--clients",
+        "3",
+        "--callers",
+        "2",
+    ]
     assert run(["simulate", "--seed", str(number), *options, "--shrink", "--record", str(file)]) == 1
     printed = capsys.readouterr()
     assert f"repeat it with: quorate simulate --replay {file}" in printed.err
@@ -122,24 +139,27 @@ def test_a_replay_with_a_different_trace_is_reported(
 WELL = SeedFile("0.1.0", 3, BUGGY, faults(1), "").encode()
 
 
-@pytest.mark.parametrize(("change", "said"), [
-    ({"version": 2}, "the format has version 2; this program reads version 1"),
-    ({"format": "other"}, "not a seed file"),
-    ({"product": "9.9"}, "was recorded by quorate 9.9; this is "),
-    ({"product": 7}, "product is 7"),
-    ({"seed": "x"}, "seed is 'x'"),
-    ({"setting": {"nodes": 77}}, "nodes is 1 to 9, not 77"),
-    ({"setting": {"colour": 1}}, "unknown setting 'colour'"),
-    ({"setting": []}, "malformed"),
-    ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "rain"}]}, "unknown fault 'rain'"),
-    ({"faults": [{"at_ms": -1, "last_ms": 1, "kind": "crash", "node": 1}]}, "a fault is at -1"),
-    ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "crash", "node": 8}]}, "a fault is on node 8"),
-    ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "crash"}]}, "a fault 'crash' needs 'node'"),
-    ({"faults": [{"kind": "crash"}]}, "'at_ms' is missing"),
-    ({"faults": 3}, "faults is 3"),
-    ({"faults": "a"}, "faults is 'a'"),
-    ({"faults": ["a"]}, "a fault is an object, not 'a'"),
-])
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        ({"version": 2}, "the format has version 2; this program reads version 1"),
+        ({"format": "other"}, "not a seed file"),
+        ({"product": "9.9"}, "was recorded by quorate 9.9; this is "),
+        ({"product": 7}, "product is 7"),
+        ({"seed": "x"}, "seed is 'x'"),
+        ({"setting": {"nodes": 77}}, "nodes is 1 to 9, not 77"),
+        ({"setting": {"colour": 1}}, "unknown setting 'colour'"),
+        ({"setting": []}, "malformed"),
+        ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "rain"}]}, "unknown fault 'rain'"),
+        ({"faults": [{"at_ms": -1, "last_ms": 1, "kind": "crash", "node": 1}]}, "a fault is at -1"),
+        ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "crash", "node": 8}]}, "a fault is on node 8"),
+        ({"faults": [{"at_ms": 1, "last_ms": 1, "kind": "crash"}]}, "a fault 'crash' needs 'node'"),
+        ({"faults": [{"kind": "crash"}]}, "'at_ms' is missing"),
+        ({"faults": 3}, "faults is 3"),
+        ({"faults": "a"}, "faults is 'a'"),
+        ({"faults": ["a"]}, "a fault is an object, not 'a'"),
+    ],
+)
 def test_an_invalid_seed_file_is_refused_with_the_reason(
     change: dict[str, object], said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -165,24 +185,27 @@ def test_a_missing_or_malformed_seed_file_is_reported(
     assert "No such file or directory" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("words", "said"), [
-    ([], "give one of --seed, --seeds and --replay"),
-    (["--seed", "1", "--seeds", "3"], "give one of --seed, --seeds and --replay"),
-    (["--seeds", "0"], "expected a number of seeds, or FIRST-LAST"),
-    (["--seeds", "9-3"], "expected a number of seeds, or FIRST-LAST"),
-    (["--seeds", "a"], "expected a number of seeds, or FIRST-LAST"),
-    (["--seed", "-1"], "expected a number from 0"),
-    (["--seed", "1", "--jobs", "2"], "--jobs and --write need --seeds"),
-    (["--seed", "1", "-w", "json"], "--jobs and --write need --seeds"),
-    (["--seeds", "2", "--shrink"], "need --seed or --replay"),
-    (["--seed", "1", "--faults", "rain"], "unknown fault 'rain': one of bridge, burst, "),
-    (["--seed", "1", "--workloads", "rain"], "unknown workload 'rain': one of "),
-    (["--seed", "1", "--nodes", "10"], "nodes is 1 to 9, not 10"),
-    (["--seed", "1", "--nodes", "3", "--replicas", "5"], "5 replicas do not fit on 3 nodes"),
-    (["--seed", "1", "--record", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
-    (["--seed", "1", "--history", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
-    (["--seed", "1", "--nodes", "1"], "faults need at least two nodes"),
-])
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ([], "give one of --seed, --seeds and --replay"),
+        (["--seed", "1", "--seeds", "3"], "give one of --seed, --seeds and --replay"),
+        (["--seeds", "0"], "expected a number of seeds, or FIRST-LAST"),
+        (["--seeds", "9-3"], "expected a number of seeds, or FIRST-LAST"),
+        (["--seeds", "a"], "expected a number of seeds, or FIRST-LAST"),
+        (["--seed", "-1"], "expected a number from 0"),
+        (["--seed", "1", "--jobs", "2"], "--jobs and --write need --seeds"),
+        (["--seed", "1", "-w", "json"], "--jobs and --write need --seeds"),
+        (["--seeds", "2", "--shrink"], "need --seed or --replay"),
+        (["--seed", "1", "--faults", "rain"], "unknown fault 'rain': one of bridge, burst, "),
+        (["--seed", "1", "--workloads", "rain"], "unknown workload 'rain': one of "),
+        (["--seed", "1", "--nodes", "10"], "nodes is 1 to 9, not 10"),
+        (["--seed", "1", "--nodes", "3", "--replicas", "5"], "5 replicas do not fit on 3 nodes"),
+        (["--seed", "1", "--record", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
+        (["--seed", "1", "--history", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
+        (["--seed", "1", "--nodes", "1"], "faults need at least two nodes"),
+    ],
+)
 def test_invalid_simulate_options_are_refused_with_the_reason(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -236,8 +259,11 @@ main.main()
 def test_an_interrupted_run_prints_its_summary(jobs: str) -> None:
     command = [sys.executable, "-P", "-c", IMPATIENT, "simulate", "--seeds", "5000", "--jobs", jobs]
     with subprocess.Popen(
-        [*command, "--fault-ms", "100", "--workloads", "counter", "-w", "json"], cwd=ROOT, text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        [*command, "--fault-ms", "100", "--workloads", "counter", "-w", "json"],
+        cwd=ROOT,
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
     ) as running:
         assert running.stderr is not None
         assert "of 5000 seeds" in running.stderr.readline()

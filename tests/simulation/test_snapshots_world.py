@@ -38,9 +38,7 @@ def test_planted_cut_of_entries_whose_effects_are_not_written_is_noticed(
 
 
 @pytest.mark.long("planted-bugs")
-def test_planted_log_that_conflicts_with_a_snapshot_is_noticed(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_planted_log_that_conflicts_with_a_snapshot_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "log-kept-beyond-a-snapshot")
     assert "is cut behind" in noticed(AWAY, first=500)
 

@@ -46,17 +46,25 @@ def test_trace_is_the_same_in_every_process_whatever_the_hashes_of_strings() -> 
     digests = {
         subprocess.run(
             [sys.executable, *where, "-m", "quorate.bench.streams", "--seed", "4"],
-            env={"PYTHONHASHSEED": hashes}, check=True, stdout=subprocess.PIPE, text=True,
-        ).stdout.partition(", trace ")[2].partition(",")[0]
+            env={"PYTHONHASHSEED": hashes},
+            check=True,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        .stdout.partition(", trace ")[2]
+        .partition(",")[0]
         for hashes, where in (("1", []), ("77", ["-P"]))  # -P takes the core that is tested, not the sources.
     }
     assert [len(digest) for digest in digests] == [32]
 
 
-@pytest.mark.parametrize(("words", "said"), [
-    (["--nodes", "0", "--replicas", "0"], "nodes is 1 to 9, not 0"),
-    (["--nodes", "3", "--replicas", "5"], "5 replicas do not fit on 3 nodes"),
-])
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["--nodes", "0", "--replicas", "0"], "nodes is 1 to 9, not 0"),
+        (["--nodes", "3", "--replicas", "5"], "5 replicas do not fit on 3 nodes"),
+    ],
+)
 def test_numbers_that_cannot_be_meant_are_refused_in_one_line(
     words: list[str], said: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -18,13 +18,23 @@ from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation
 
 ROUGH = Setting(
-    workloads=("transactions",), callers=3, fault_ms=4000,
+    workloads=("transactions",),
+    callers=3,
+    fault_ms=4000,
     faults=("move", "crash", "isolate", "transfer_storm", "weather", "client"),
 )
 CALM = Setting(workloads=("transactions",), groups=1, callers=3, fault_ms=2000, faults=())
 WANTED = (
-    "leader changes", "snapshots", "applied after a move", "repeated", "transact", "read", "single",
-    "failed after a change", "taken", "events",
+    "leader changes",
+    "snapshots",
+    "applied after a move",
+    "repeated",
+    "transact",
+    "read",
+    "single",
+    "failed after a change",
+    "taken",
+    "events",
 )
 
 
@@ -54,10 +64,18 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
     (workload,) = world.workloads
     assert isinstance(workload, TransactionWorkload)
     ledgers = [ledger for group, ledger in world.cluster.ledgers.groups.items() if group]
-    return workload.counts + verdicts + Counter({
-        "leader changes": sum(max(0, len(ledger.leaders) - 1) for ledger in ledgers),
-        "snapshots": world.cluster.installed, "applied after a move": len(moved), "repeated": len(repeated),
-    })
+    return (
+        workload.counts
+        + verdicts
+        + Counter(
+            {
+                "leader changes": sum(max(0, len(ledger.leaders) - 1) for ledger in ledgers),
+                "snapshots": world.cluster.installed,
+                "applied after a move": len(moved),
+                "repeated": len(repeated),
+            }
+        )
+    )
 
 
 @pytest.mark.interpreted
@@ -72,10 +90,14 @@ def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repeti
 
 @pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
-@pytest.mark.parametrize(("bug", "said"), [
-    ("failed-transaction-not-undone", "fits nowhere"), ("failed-transaction-sends-events", "a watch got"),
-    ("step-reads-the-former-state", "fits nowhere"),
-])
+@pytest.mark.parametrize(
+    ("bug", "said"),
+    [
+        ("failed-transaction-not-undone", "fits nowhere"),
+        ("failed-transaction-sends-events", "a watch got"),
+        ("step-reads-the-former-state", "fits nowhere"),
+    ],
+)
 def test_planted_bugs_in_transactions_are_noticed(
     bug: str, said: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -167,8 +167,12 @@ PROGRAM = """
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM])
 def test_nothing_is_left_of_a_program_that_is_ended(number: signal.Signals) -> None:
     with subprocess.Popen(
-        [sys.executable, "-c", textwrap.dedent(PROGRAM)], stdout=subprocess.PIPE, text=True,
-        stderr=subprocess.DEVNULL, env=environment(), start_new_session=True,
+        [sys.executable, "-c", textwrap.dedent(PROGRAM)],
+        stdout=subprocess.PIPE,
+        text=True,
+        stderr=subprocess.DEVNULL,
+        env=environment(),
+        start_new_session=True,
     ) as program:
         assert program.stdout is not None
         directory, *pids = program.stdout.readline().split()

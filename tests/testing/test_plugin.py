@@ -103,8 +103,13 @@ ASYNCHRONOUS = """
 def run(directory: Path, *options: str) -> str:
     """Runs pytest in a directory, with warnings as errors. Returns what it prints."""
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "pytest", *OPTIONS, *options], cwd=directory, env=environment(),
-        capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
+        [sys.executable, "-P", "-m", "pytest", *OPTIONS, *options],
+        cwd=directory,
+        env=environment(),
+        capture_output=True,
+        text=True,
+        timeout=2 * GUARD_S,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -121,9 +126,13 @@ def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
     (tmp_path / "test_trio.py").write_text(asynchronous("@pytest.mark.trio"))
     (tmp_path / "test_anyio.py").write_text(asynchronous("@pytest.mark.anyio"))  # Under both event loops.
     for name, arguments in (("each", ""), ("shared", "(loop_scope='module')")):
-        (tmp_path / f"test_{name}_loop.py").write_text(asynchronous(
-            f"@pytest.mark.asyncio{arguments}", f"pytest_asyncio.fixture{arguments}", "import pytest_asyncio"
-        ))
+        (tmp_path / f"test_{name}_loop.py").write_text(
+            asynchronous(
+                f"@pytest.mark.asyncio{arguments}",
+                f"pytest_asyncio.fixture{arguments}",
+                "import pytest_asyncio",
+            )
+        )
     assert "15 passed" in run(tmp_path)
 
 
@@ -135,13 +144,15 @@ def test_workers_have_clusters_of_their_own_and_auto_mode_needs_no_marks(tmp_pat
 
 
 def test_without_its_fixtures_pytest_loads_neither_client_nor_node(tmp_path: Path) -> None:
-    (tmp_path / "test_program.py").write_text(textwrap.dedent("""
+    (tmp_path / "test_program.py").write_text(
+        textwrap.dedent("""
         import sys
 
         def test_program() -> None:
             assert "quorate.ops.testing.plugin" in sys.modules
             assert not {"trio", "rocksdict", "quorate.router", "quorate.shards"} & sys.modules.keys()
-    """))
+    """)
+    )
     run(tmp_path, "-p", "no:trio", "-p", "no:anyio", "-p", "no:hypothesispytest")
 
 
@@ -153,8 +164,13 @@ def test_a_test_has_the_same_namespace_in_each_run_only_with_a_chosen_salt(tmp_p
 
     def namespaces(salt: str) -> list[str]:
         done = subprocess.run(
-            [sys.executable, "-m", "pytest", "-s", *OPTIONS, "--keep-duplicates", *files], cwd=tmp_path,
-            env=environment(QUORATE_SALT=salt), capture_output=True, text=True, timeout=GUARD_S, check=True,
+            [sys.executable, "-m", "pytest", "-s", *OPTIONS, "--keep-duplicates", *files],
+            cwd=tmp_path,
+            env=environment(QUORATE_SALT=salt),
+            capture_output=True,
+            text=True,
+            timeout=GUARD_S,
+            check=True,
         )
         return re.findall(r"in (test_it-\w+)", done.stdout)
 

@@ -23,17 +23,39 @@ from quorate.raftgroup.types import (
 )
 from quorate.shards.replica.system.orderings import open_replica
 
-ROLES = {Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
-         Role.LEADER: "leader"}
-KINDS = {"prevote": MessageKind.PRE_VOTE, "prevote-reply": MessageKind.PRE_VOTE_REPLY,
-         "vote": MessageKind.VOTE, "vote-reply": MessageKind.VOTE_REPLY, "append": MessageKind.APPEND,
-         "append-reply": MessageKind.APPEND_REPLY, "heartbeat": MessageKind.HEARTBEAT,
-         "heartbeat-reply": MessageKind.HEARTBEAT_REPLY, "timeout-now": MessageKind.TIMEOUT_NOW,
-         "snapshot": MessageKind.SNAPSHOT}
+ROLES = {
+    Role.FOLLOWER: "follower",
+    Role.PRE_CANDIDATE: "pre-candidate",
+    Role.CANDIDATE: "candidate",
+    Role.LEADER: "leader",
+}
+KINDS = {
+    "prevote": MessageKind.PRE_VOTE,
+    "prevote-reply": MessageKind.PRE_VOTE_REPLY,
+    "vote": MessageKind.VOTE,
+    "vote-reply": MessageKind.VOTE_REPLY,
+    "append": MessageKind.APPEND,
+    "append-reply": MessageKind.APPEND_REPLY,
+    "heartbeat": MessageKind.HEARTBEAT,
+    "heartbeat-reply": MessageKind.HEARTBEAT_REPLY,
+    "timeout-now": MessageKind.TIMEOUT_NOW,
+    "snapshot": MessageKind.SNAPSHOT,
+}
 NAMES = {kind: name for name, kind in KINDS.items()} | {
-    getattr(MessageKind, name): name.lower().replace("_", "-") for name in (
-        "SUSPECT", "SUSPECT_REPLY", "VIEW_REQUEST", "VIEW_REPORT", "FETCH", "FETCHED", "SUBMIT", "ORDERED",
-        "GAP_REQUEST", "GAP_REPLY", "COPY", "LOGGED",
+    getattr(MessageKind, name): name.lower().replace("_", "-")
+    for name in (
+        "SUSPECT",
+        "SUSPECT_REPLY",
+        "VIEW_REQUEST",
+        "VIEW_REPORT",
+        "FETCH",
+        "FETCHED",
+        "SUBMIT",
+        "ORDERED",
+        "GAP_REQUEST",
+        "GAP_REPLY",
+        "COPY",
+        "LOGGED",
     )
 }
 
@@ -116,8 +138,15 @@ class Host:
         if not unsynced:
             self.held.clear()
         self.replica = open_replica(
-            self.ordering, self.id, self.membership, disk.hard, disk, self.applied, self.config,
-            random.Random(self.id), unsynced=unsynced,
+            self.ordering,
+            self.id,
+            self.membership,
+            disk.hard,
+            disk,
+            self.applied,
+            self.config,
+            random.Random(self.id),
+            unsynced=unsynced,
         )
         self.seen = self.part()
 
@@ -155,7 +184,8 @@ def show(m: Message) -> str:
             f"refuses {m.index}, hint {m.log_term}/{m.hint}" if m.reject else f"has {m.index}"
         ),
         MessageKind.HEARTBEAT: lambda: (
-            f"commit {m.commit}" + (f" round {m.context}" if m.context else "")
+            f"commit {m.commit}"
+            + (f" round {m.context}" if m.context else "")
             + (", needs no reply" if m.reject else "")
         ),
         MessageKind.HEARTBEAT_REPLY: lambda: f"round {m.context}" if m.context else "",

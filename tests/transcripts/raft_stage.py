@@ -135,14 +135,15 @@ class Stage:
         return []
 
     def snapshot(self, number: str, member: str, entry: str) -> list[str]:
-        """snapshot N M T/I: the host of N begins to send M the state as of that entry, and one part arrives
-        """
+        """snapshot N M T/I: the host of N begins to send M the state as of that entry, and one part
+        arrives"""
         term, index = (int(word) for word in entry.split("/"))
         leader = self.hosts[ReplicaId(int(number))]
         replica, receiver = _replica(leader), ReplicaId(int(member))
         replica.snapshot_sending(receiver, Index(index))
-        part = Message(MessageKind.SNAPSHOT, leader.id, receiver, replica.term, index=Index(index),
-                       log_term=Term(term))
+        part = Message(
+            MessageKind.SNAPSHOT, leader.id, receiver, replica.term, index=Index(index), log_term=Term(term)
+        )
         return self._post([part])
 
     def snapshot_failed(self, number: str, member: str) -> list[str]:
@@ -249,8 +250,11 @@ class Stage:
             match = " ".join(f"{member}:{index}" for member, index in sorted(state.match.items()))
             needy = ", ".join(map(str, state.snapshot_needed))
             waits = f", needs a snapshot: {needy}" if needy else ""
-            lines.append(f"{host.id} is {host.described()}, last {state.last}"
-                         + (f", match {match}" if match else "") + waits)
+            lines.append(
+                f"{host.id} is {host.described()}, last {state.last}"
+                + (f", match {match}" if match else "")
+                + waits
+            )
         return lines
 
     def logs(self, *numbers: str) -> list[str]:
@@ -369,10 +373,12 @@ class Stage:
 
 
 def _membership(given: dict[str, str]) -> Membership:
-    return Membership(*(
-        tuple(ReplicaId(int(word)) for word in given.pop(name, "").split(",") if word)
-        for name in ("voters", "outgoing", "learners")
-    ))
+    return Membership(
+        *(
+            tuple(ReplicaId(int(word)) for word in given.pop(name, "").split(",") if word)
+            for name in ("voters", "outgoing", "learners")
+        )
+    )
 
 
 def _replica(host: Host) -> Ordering:
@@ -381,8 +387,34 @@ def _replica(host: Host) -> Ordering:
 
 
 COMMANDS = (
-    "group", "knows", "disk", "start", "crash", "cut", "heal", "tick", "campaign", "propose", "read",
-    "transfer", "leader_down", "unreachable", "ready", "sync", "notice", "deliver", "lose", "wires",
-    "settle", "run", "status", "logs", "snapshot", "snapshot_failed", "snapshot_installed",
-    "install", "cut_log", "words",
+    "group",
+    "knows",
+    "disk",
+    "start",
+    "crash",
+    "cut",
+    "heal",
+    "tick",
+    "campaign",
+    "propose",
+    "read",
+    "transfer",
+    "leader_down",
+    "unreachable",
+    "ready",
+    "sync",
+    "notice",
+    "deliver",
+    "lose",
+    "wires",
+    "settle",
+    "run",
+    "status",
+    "logs",
+    "snapshot",
+    "snapshot_failed",
+    "snapshot_installed",
+    "install",
+    "cut_log",
+    "words",
 )

@@ -50,10 +50,19 @@ def test_a_leader_gets_its_own_data_back_only_if_it_is_of_the_first_release(is_a
     stage.ready("1")
     m = stage.wire[1, 2].pop()
     assert m.reject
-    stage.wire[1, 2].append(Message(
-        m.kind, m.sender, m.receiver, m.term, index=m.index, commit=m.commit, entries=m.entries,
-        context=m.context, reject=is_asked,
-    ))
+    stage.wire[1, 2].append(
+        Message(
+            m.kind,
+            m.sender,
+            m.receiver,
+            m.term,
+            index=m.index,
+            commit=m.commit,
+            entries=m.entries,
+            context=m.context,
+            reject=is_asked,
+        )
+    )
     stage.choked = lambda message: message.kind == MessageKind.ORDERED
     stage.deliver("1>2")
     stage.ready("2")

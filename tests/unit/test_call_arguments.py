@@ -52,7 +52,8 @@ def long_calls(path, source):
     )
     calls = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call))
     return [
-        f"{path}:{call.lineno}" for call in calls
+        f"{path}:{call.lineno}"
+        for call in calls
         if len(call.args) > POSITIONAL_MAX and ast.unparse(call.func).rpartition(".")[2] not in allowed
     ]
 

@@ -25,8 +25,11 @@ def _modules() -> list[str]:
 def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
     modules = _modules()
     for path in (
-        "raftgroup/replica.py", "primitives/host/applier.py", "primitives/replicated/machine.py",
-        "router/session/core.py", "shards/engine/engine.py",
+        "raftgroup/replica.py",
+        "primitives/host/applier.py",
+        "primitives/replicated/machine.py",
+        "router/session/core.py",
+        "shards/engine/engine.py",
     ):
         assert f"quorate/{path}" in modules
     for path in ("shards/node/driver.py", "router/client/client.py", "primitives/types/lock/handle.py"):
@@ -70,6 +73,7 @@ def test_no_function_that_is_compiled_gives_one_name_to_errors_of_two_types() ->
         for path in _modules()
         for function in ast.walk(ast.parse((ROOT / path).read_text(encoding="utf-8")))
         if isinstance(function, ast.FunctionDef)
-        for name, types in _names_of_errors(function).items() if len(types) > 1
+        for name, types in _names_of_errors(function).items()
+        if len(types) > 1
     ]
     assert alike == []

@@ -55,10 +55,21 @@ CONFINED: Final = {
 APART: Final = frozenset({"bench/load/peers/pipeline.py", "bench/load/peers/postgres_load.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
 
-WORLD: Final = frozenset({
-    "trio", "asyncio", "socket", "select", "selectors", "threading", "time", "logging", "structlog", "random",
-    "secrets",
-})
+WORLD: Final = frozenset(
+    {
+        "trio",
+        "asyncio",
+        "socket",
+        "select",
+        "selectors",
+        "threading",
+        "time",
+        "logging",
+        "structlog",
+        "random",
+        "secrets",
+    }
+)
 """What reaches the clock, the network, threads, logs or chance."""
 PURE: Final[dict[str, frozenset[str]]] = {
     "raftgroup/*": WORLD | {"anyio", "os", "datetime"},
@@ -112,7 +123,7 @@ def targets(path: str, node: ast.Import | ast.ImportFrom) -> Iterator[str]:
         return
     base = node.module or ""
     if node.level:
-        package = ["quorate", *path.removeprefix("quorate/").split("/")[:-node.level]]
+        package = ["quorate", *path.removeprefix("quorate/").split("/")[: -node.level]]
         base = ".".join([*package, *([base] if base else [])])
     yield base
     yield from (f"{base}.{alias.name}" for alias in node.names)
@@ -180,11 +191,13 @@ def wrong_doors(tree: Mapping[str, str]) -> list[str]:
 
 def strays(tree: Mapping[str, str]) -> list[str]:
     """Imports of a confined library outside its file."""
-    return sorted({
-        f"{found.path}:{found.line}: {found.top} belongs to {', '.join(CONFINED[found.top])}"
-        for found in imports(tree)
-        if found.top in CONFINED and found.path not in CONFINED[found.top] and found.path not in APART
-    })
+    return sorted(
+        {
+            f"{found.path}:{found.line}: {found.top} belongs to {', '.join(CONFINED[found.top])}"
+            for found in imports(tree)
+            if found.top in CONFINED and found.path not in CONFINED[found.top] and found.path not in APART
+        }
+    )
 
 
 def impurities(tree: Mapping[str, str]) -> list[str]:
@@ -215,7 +228,8 @@ def crossings(tree: Mapping[str, str]) -> list[str]:
     """Imports that bring client code into a replica, or either side into what both share; and files of a type
     whose names do not say where they run."""
     wrong = {
-        f"{path}: name it handle*.py, machine*.py or wire.py" for path in tree
+        f"{path}: name it handle*.py, machine*.py or wire.py"
+        for path in tree
         if path.startswith("primitives/types/") and not is_among(path, CLIENT_SIDE + REPLICATED + SHARED)
     }
     for found in imports(tree):
@@ -306,10 +320,15 @@ def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None
 
 def test_no_folder_has_too_many_loose_files() -> None:
     files = Counter(
-        path.parent for folder in (*BELOW, "docs", "examples") if folder != "bench"
+        path.parent
+        for folder in (*BELOW, "docs", "examples")
+        if folder != "bench"
         for path in (ROOT / folder).rglob("*")
-        if path.is_file() and path.name != "__init__.py" and BUILT.isdisjoint(path.relative_to(ROOT).parts)
-        and "generated" not in path.name and not path.is_relative_to(JAVA)
+        if path.is_file()
+        and path.name != "__init__.py"
+        and BUILT.isdisjoint(path.relative_to(ROOT).parts)
+        and "generated" not in path.name
+        and not path.is_relative_to(JAVA)
     )
     assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
 

@@ -43,9 +43,19 @@ class Cluster:
         ``code`` and ``folder``: as for :class:`NodeProcess`."""
         for name in names:
             self.nodes[name] = NodeProcess(
-                ["--name", name, "--data", str(self.data / name), "--listen", f"127.0.0.1:{self._port(name)}",
-                 *self._bootstrap, *more],
-                self.data / f"{name}.log", code=code, folder=folder,
+                [
+                    "--name",
+                    name,
+                    "--data",
+                    str(self.data / name),
+                    "--listen",
+                    f"127.0.0.1:{self._port(name)}",
+                    *self._bootstrap,
+                    *more,
+                ],
+                self.data / f"{name}.log",
+                code=code,
+                folder=folder,
             )
 
     def wait_until_ready(self, *names: str, seconds: float = START_SECONDS) -> None:

@@ -21,16 +21,26 @@ class NodeProcess(Child):
     """One start of a node."""
 
     def __init__(
-        self, arguments: Sequence[str], log: Path, *, until_eof: bool = True, code: Path = CODE,
-        folder: Path | None = None, log_level: str = "error",
+        self,
+        arguments: Sequence[str],
+        log: Path,
+        *,
+        until_eof: bool = True,
+        code: Path = CODE,
+        folder: Path | None = None,
+        log_level: str = "error",
     ) -> None:
         """``until_eof``: the node exits with this process, even if that is killed. ``code``: the folder with
         the packages that it runs. ``folder``: its working directory."""
         self._output = b""
         more = ["--until-eof"] if until_eof else []
         super().__init__(
-            [*COMMAND, "serve", *arguments, "--log-level", log_level, *more], log, stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE, env=environment(code), cwd=folder,
+            [*COMMAND, "serve", *arguments, "--log-level", log_level, *more],
+            log,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=environment(code),
+            cwd=folder,
         )
 
     def wait_until_ready(self, seconds: float = START_SECONDS) -> str:

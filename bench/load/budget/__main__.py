@@ -88,9 +88,7 @@ def _measure_all(arguments: argparse.Namespace) -> Budget:
         pids = _by_leadership(cluster)
         for callers in arguments.callers:
             say(f"{callers} callers for {arguments.seconds:g} s")
-            shape = Shape(
-                workload="write", callers=callers, groups=arguments.groups, nodes=arguments.nodes
-            )
+            shape = Shape(workload="write", callers=callers, groups=arguments.groups, nodes=arguments.nodes)
             profile = partial(_profile, cluster, shape, arguments.seconds, pids)
             samples: dict[str, dict[str, int]] = {}
             accounting = Accounting(pids)
@@ -135,11 +133,14 @@ def _loaded(
     if others:
         accounts[OTHER] = add(others, 1 / len(others))
     return Loaded(
-        callers=callers, operations_per_second=load.operations / load.seconds, p50_ms=load.p50_ms,
+        callers=callers,
+        operations_per_second=load.operations / load.seconds,
+        p50_ms=load.p50_ms,
         nodes=1 + len(others),
         parts=[
             Part(
-                process=name, account=add([account], 1e6 / load.operations),
+                process=name,
+                account=add([account], 1e6 / load.operations),
                 samples=dict(samples.get(name, {})),
             )
             for name, account in accounts.items()
@@ -174,11 +175,14 @@ def section(budget: Budget) -> Section:
     rows.append(["together", *(format_figure(part.account.total) for _, part in columns)])
     by = f"as {budget.profiler} saw it" if budget.profiler else "in one sum, since there was no profiler"
     return Section(
-        name="budget", title="Where the CPU time of one write goes",
+        name="budget",
+        title="Where the CPU time of one write goes",
         about=f"Microseconds for each write of 128 bytes. {KERNEL}, {SYNC} and {ROCKSDB}: as the kernel "
         f"counts them. Steps of the first thread within the program: {by}.",
         head=["µs a write", *(f"{load.callers}: {part.process}" for load, part in columns)],
-        rows=rows, panels=list(_panels(budget)), legend=[(ALL_STEPS.index(name), name) for name in used],
+        rows=rows,
+        panels=list(_panels(budget)),
+        legend=[(ALL_STEPS.index(name), name) for name in used],
         notes=[
             f"{load.callers} callers: {load.operations_per_second:,.0f} writes a second, p50 "
             f"{format_figure(load.p50_ms)} ms; {load.nodes + 1} processes: {format_figure(load.whole)} µs"

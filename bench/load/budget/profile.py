@@ -21,12 +21,26 @@ END_SECONDS: Final = 120.0
 REST: Final = "the rest"
 STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "decode and encode": (
-        "primitives/wire/codec", "primitives/wire/records", "primitives/wire/integers", "router/wire/frames",
-        "router/wire/watchframes", "shards/replica/messages/wire", "shards/replica/messages/checksum",
-        "shards/replica/messages/log_record", "_cbor2", "cbor2", "xxhash", "google_crc32c", "_crc32c",
+        "primitives/wire/codec",
+        "primitives/wire/records",
+        "primitives/wire/integers",
+        "router/wire/frames",
+        "router/wire/watchframes",
+        "shards/replica/messages/wire",
+        "shards/replica/messages/checksum",
+        "shards/replica/messages/log_record",
+        "_cbor2",
+        "cbor2",
+        "xxhash",
+        "google_crc32c",
+        "_crc32c",
     ),
     "event loop": (
-        "trio/", "outcome/", "shards/node/", "shards/frontends/native", "router/links/poller",
+        "trio/",
+        "outcome/",
+        "shards/node/",
+        "shards/frontends/native",
+        "router/links/poller",
         "router/client/driver",
     ),
     "sockets": ("router/links/link", "router/wire/connection", "shards/runtime/peers/"),
@@ -43,11 +57,29 @@ that matches counts, so a module must come before its folder."""
 _FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
 _OURS: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
 _COMPILED: Final = re.compile(r"CPy(Def|Py|Gen)_")
-_SYSTEM_CALLS: Final = frozenset({
-    "epoll_wait", "epoll_pwait", "epoll_ctl", "pthread_cond_wait", "pthread_cond_timedwait", "sem_wait",
-    "sem_clockwait", "read", "readv", "write", "writev", "send", "sendto", "sendmsg", "recv", "recvfrom",
-    "recvmsg", "fdatasync", "fsync",
-})
+_SYSTEM_CALLS: Final = frozenset(
+    {
+        "epoll_wait",
+        "epoll_pwait",
+        "epoll_ctl",
+        "pthread_cond_wait",
+        "pthread_cond_timedwait",
+        "sem_wait",
+        "sem_clockwait",
+        "read",
+        "readv",
+        "write",
+        "writev",
+        "send",
+        "sendto",
+        "sendmsg",
+        "recv",
+        "recvfrom",
+        "recvmsg",
+        "fdatasync",
+        "fsync",
+    }
+)
 
 
 class CannotProfile(RuntimeError):
@@ -72,8 +104,14 @@ class Profiling:
         self._files: Final = dict(files)
         self._loader: Final = loader
         self._options: Final = [
-            "--native", "--threads", "--duration", f"{max(round(seconds), 1)}", "--rate", f"{RATE}",
-            "--format", format,
+            "--native",
+            "--threads",
+            "--duration",
+            f"{max(round(seconds), 1)}",
+            "--rate",
+            f"{RATE}",
+            "--format",
+            format,
         ]
         self._is_warm = False
         self._running: list[subprocess.Popen[str]] = []
@@ -83,10 +121,15 @@ class Profiling:
         if self._is_warm:
             for pid, file in {**self._files, loader: self._loader}.items():
                 command = [find_spy(), "record", "--pid", f"{pid}", "--output", str(file), *self._options]
-                self._running.append(subprocess.Popen(
-                    command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
-                    text=True,
-                ))
+                self._running.append(
+                    subprocess.Popen(
+                        command,
+                        stdin=subprocess.DEVNULL,
+                        stdout=subprocess.DEVNULL,
+                        stderr=subprocess.PIPE,
+                        text=True,
+                    )
+                )
         self._is_warm = True
 
     def end(self) -> None:

@@ -40,9 +40,9 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 def add(accounts: Iterable[Account], factor: float = 1.0) -> Account:
     """The sum of some accounts, times a factor."""
     known = list(accounts)
-    return Account(**{
-        name: factor * sum(getattr(one, name) for one in known) for name in Account.__struct_fields__
-    })
+    return Account(
+        **{name: factor * sum(getattr(one, name) for one in known) for name in Account.__struct_fields__}
+    )
 
 
 def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, ThreadTimes]) -> Account:

@@ -41,8 +41,10 @@ def run(arguments: argparse.Namespace) -> None:
             ready_s = cluster.serve(AWAY)
             installed = cluster.run(catch_up, cluster, UNDER_WAY)
             show(f"while it catches up: {writers.take()}")
-            show(f"ready after {ready_s:.1f} s, caught up after {time.monotonic() - began:.1f} s "
-                 f"with {installed} snapshots")
+            show(
+                f"ready after {ready_s:.1f} s, caught up after {time.monotonic() - began:.1f} s "
+                f"with {installed} snapshots"
+            )
             show(f"afterwards: {writers.measure(arguments.seconds)}")
         missing = cluster.run(compare_hashes, others)
         show(f"{missing} replicas did not send their hashes" if missing else "hashes are equal")

@@ -59,7 +59,9 @@ def _quorate(holders: str, clients_each: int, url: str) -> System:
 def _etcd(target: str) -> System:
     addresses = target.split(",")
     return System(
-        (str(ETCD_PROGRAM),), addresses, partial(find_leader, etcd_leads, addresses),
+        (str(ETCD_PROGRAM),),
+        addresses,
+        partial(find_leader, etcd_leads, addresses),
         lambda address: trio.to_thread.run_sync(affirms, etcd_serves, address),
     )
 

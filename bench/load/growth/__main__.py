@@ -21,8 +21,12 @@ from quorate.bench.load.growth.shown import sections
 from quorate.bench.load.scenario.reports import heading, publish
 
 SECTIONS: Final[dict[str, Callable[[Options], Iterator[object]]]] = {
-    "state": state.measure, "bytes": written.measure, "snapshot": written.measure_snapshot,
-    "compaction": loads.measure_compaction, "load": loads.measure_rates, "idle": loads.measure_idle,
+    "state": state.measure,
+    "bytes": written.measure,
+    "snapshot": written.measure_snapshot,
+    "compaction": loads.measure_compaction,
+    "load": loads.measure_rates,
+    "idle": loads.measure_idle,
     "size": size.measure,
 }
 """Each yields the items of the field of :class:`Growth` with its name."""

@@ -77,9 +77,12 @@ def measure_idle(options: Options) -> Iterator[Idle]:
             last = cluster.names[-1]
             cluster.end(last)
             yield Idle(
-                groups=groups, seconds=took, resident_mb=resident,
+                groups=groups,
+                seconds=took,
+                resident_mb=resident,
                 cpu_percent=[100 * (end - start) / took for start, end in zip(before, after, strict=True)],
-                founded_seconds=bootstrap_seconds, restart_seconds=cluster.serve(last),
+                founded_seconds=bootstrap_seconds,
+                restart_seconds=cluster.serve(last),
             )
 
 
@@ -129,9 +132,13 @@ def measure_compaction(options: Options) -> Iterator[Compactions]:
     ]
     say(f"compaction: {len(compacted)} compactions on {len(found)} nodes")
     yield Compactions(
-        callers=CALLERS, value_bytes=shape.value_bytes, keys=shape.keys, nodes=options.nodes,
+        callers=CALLERS,
+        value_bytes=shape.value_bytes,
+        keys=shape.keys,
+        nodes=options.nodes,
         seconds=[_second(windows.took[at], at, began, found) for at in range(seconds)],
-        jobs=len(compacted), compacted_bytes=sum(job.written_bytes for job in compacted),
+        jobs=len(compacted),
+        compacted_bytes=sum(job.written_bytes for job in compacted),
     )
 
 

@@ -65,8 +65,13 @@ def _state(found: Sequence[State]) -> Section:
     rows = []
     for one in found:
         row = [
-            f"{one.entries:,}", f"{one.value_bytes:,}", figure(one.state_mb), figure(one.written_s),
-            figure(one.disk_mb), figure(one.peak_mb), figure(one.resident_mb),
+            f"{one.entries:,}",
+            f"{one.value_bytes:,}",
+            figure(one.state_mb),
+            figure(one.written_s),
+            figure(one.disk_mb),
+            figure(one.peak_mb),
+            figure(one.resident_mb),
         ]
         for again in one.restarts:
             row += [figure(again.ready_s), figure(again.resident_mb), figure(again.read_mb)]
@@ -75,13 +80,17 @@ def _state(found: Sequence[State]) -> Section:
     kinds = [*(f"after {name}" for name in restarts), "when all was written"]
     legend = [
         (number * len(kinds) + at, f"{kind}, {size:,} B each")
-        for number, size in enumerate(sizes) for at, kind in enumerate(kinds)
+        for number, size in enumerate(sizes)
+        for at, kind in enumerate(kinds)
     ]
     return Section(
-        name="state", title="Restart and memory against the size of the state",
+        name="state",
+        title="Restart and memory against the size of the state",
         about="One node with values that cannot be compressed. Ready: from the start of the process until it "
         "serves, with its files still in the page cache. Memory: resident memory of the node.",
-        head=head, rows=rows, legend=legend if len(found) > 1 else (),
+        head=head,
+        rows=rows,
+        legend=legend if len(found) > 1 else (),
         panels=list(_state_panels(found)) if len(found) > 1 else (),
     )
 
@@ -109,10 +118,18 @@ def _state_panels(found: Sequence[State]) -> Iterator[Panel]:
     for title, about, unit, lines in (
         ("Time to serve again", "from the start of the process", "s", ready),
         ("Memory", "after all writes, and after reads all over the state", "MB", memory),
-        ("Speed of writing", "many entries in each call", "MB a second",
-         line(loaded, lambda state: state.state_mb / state.written_s)),
-        ("On disk", "in multiples of the values", "times",
-         line(loaded, lambda state: state.disk_mb / state.state_mb)),
+        (
+            "Speed of writing",
+            "many entries in each call",
+            "MB a second",
+            line(loaded, lambda state: state.state_mb / state.written_s),
+        ),
+        (
+            "On disk",
+            "in multiples of the values",
+            "times",
+            line(loaded, lambda state: state.disk_mb / state.state_mb),
+        ),
     ):
         yield Panel(title, about, curves(title, x, Axis(unit), lines))
 
@@ -122,18 +139,29 @@ def _state_panels(found: Sequence[State]) -> Iterator[Panel]:
 
 def _bytes(found: Sequence[Written]) -> Section:
     head = [
-        "value", "puts/s", "WAL bytes/put", "WAL ×", "flushed ×", "compacted ×", "all three ×",
+        "value",
+        "puts/s",
+        "WAL bytes/put",
+        "WAL ×",
+        "flushed ×",
+        "compacted ×",
+        "all three ×",
         "as the kernel counts ×",
     ]
     rows, drawn, notes = [], [], []
     for one in found:
         parts = [one.times(part) for part in (one.wal_bytes, one.flushed_bytes, one.compacted_bytes)]
         kernel = _DASH if one.kernel_bytes is None else figure(one.times(one.kernel_bytes))
-        rows.append((
-            f"{one.value_bytes:,} B", f"{one.puts / one.seconds:,.0f}",
-            f"{one.wal_bytes / one.puts / one.nodes:,.0f}", *map(figure, parts), figure(sum(parts)),
-            kernel,
-        ))
+        rows.append(
+            (
+                f"{one.value_bytes:,} B",
+                f"{one.puts / one.seconds:,.0f}",
+                f"{one.wal_bytes / one.puts / one.nodes:,.0f}",
+                *map(figure, parts),
+                figure(sum(parts)),
+                kernel,
+            )
+        )
         drawn.append(Bar(f"{one.value_bytes:,} B", 0, parts, colours=(0, 1, 2)))
         if one.value_bytes == 128:
             verdict = "met" if parts[0] <= WAL_TIMES_MAX else "not yet"
@@ -143,10 +171,14 @@ def _bytes(found: Sequence[Written]) -> Section:
             )
     svg = bars("bytes for each put and node", Axis("times the value", format=figure), drawn)
     return Section(
-        name="bytes", title="Bytes for each write",
+        name="bytes",
+        title="Bytes for each write",
         about="64 callers. Bytes for each put and node, in multiples of the value. Flushed and compacted: "
         "tables that RocksDB wrote meanwhile. The kernel counts whole pages, also for small synced appends.",
-        head=head, rows=rows, notes=notes, legend=[(0, "write-ahead log"), (1, "flushed"), (2, "compacted")],
+        head=head,
+        rows=rows,
+        notes=notes,
+        legend=[(0, "write-ahead log"), (1, "flushed"), (2, "compacted")],
         panels=[Panel("Bytes for each put and node", "in multiples of the value", svg)],
     )
 
@@ -159,19 +191,34 @@ def _snapshot(found: Sequence[CaughtUp]) -> Section:
 
     rows = [
         (
-            f"{one.puts:,} puts of {one.value_bytes:,} B", f"{one.keys:,}", f"{one.groups}",
-            f"{one.snapshots}", figure(one.seconds), *each(one, one.received_bytes),
+            f"{one.puts:,} puts of {one.value_bytes:,} B",
+            f"{one.keys:,}",
+            f"{one.groups}",
+            f"{one.snapshots}",
+            figure(one.seconds),
+            *each(one, one.received_bytes),
             *each(one, one.kernel_bytes),
         )
         for one in found
     ]
-    head = ["missed", "keys", "groups", "snapshots", "caught up in s",
-            "received MB", "× the missed values", "written MB", "× the missed values"]
+    head = [
+        "missed",
+        "keys",
+        "groups",
+        "snapshots",
+        "caught up in s",
+        "received MB",
+        "× the missed values",
+        "written MB",
+        "× the missed values",
+    ]
     return Section(
-        name="snapshot", title="A node that was away catches up",
+        name="snapshot",
+        title="A node that was away catches up",
         about="One of three nodes is stopped, values are put, and it is started again. What its connections "
         "received, and what it wrote to files, until it had caught up.",
-        head=head, rows=rows,
+        head=head,
+        rows=rows,
     )
 
 
@@ -185,11 +232,15 @@ def _compaction(found: Compactions) -> Section:
     }
     rows = [
         (
-            name, f"{len(ones)}", f"{median(one.operations for one in ones):,.0f}",
-            f"{min(one.operations for one in ones):,}", figure(median(one.p99_ms for one in ones)),
+            name,
+            f"{len(ones)}",
+            f"{median(one.operations for one in ones):,.0f}",
+            f"{min(one.operations for one in ones):,}",
+            figure(median(one.p99_ms for one in ones)),
             figure(max(one.p99_ms for one in ones)),
         )
-        for name, ones in kinds.items() if ones
+        for name, ones in kinds.items()
+        if ones
     ]
     marks = [(float(at), at + 1.0) for at, one in enumerate(found.seconds) if one.compacting]
     x = Axis("seconds")
@@ -202,11 +253,13 @@ def _compaction(found: Compactions) -> Section:
         svg = curves(f"{name} over time", x, Axis(unit), [line], marks)
         panels.append(Panel(f"{name} over time", "shaded: a compaction ran on a node", svg))
     return Section(
-        name="compaction", title="Writes while RocksDB compacts",
+        name="compaction",
+        title="Writes while RocksDB compacts",
         about=f"{found.callers} callers, values of {found.value_bytes} bytes, {found.keys:,} keys, "
         f"{found.nodes} nodes. {found.jobs} compactions wrote {_mb(found.compacted_bytes)} MB.",
         head=["seconds with", "number", "median writes/s", "least", "median p99 ms", "longest p99 ms"],
-        rows=rows, panels=panels,
+        rows=rows,
+        panels=panels,
     )
 
 
@@ -219,40 +272,65 @@ def _load(found: Sequence[AtRate]) -> Section:
         load = one.measurement.load
         name = "peak" if one.measurement.shape.rate is None else f"{one.part:.0%} of the peak"
         p999 = _DASH if load.p999_ms is None else figure(load.p999_ms)
-        rows.append((
-            name, f"{one.measurement.rate:,.0f}", figure(load.p50_ms), figure(load.p99_ms), p999,
-            figure(load.longest_ms), f"{load.extra.get('given_up_calls', 0.0):,.0f}", f"{load.errors:,}",
-        ))
+        rows.append(
+            (
+                name,
+                f"{one.measurement.rate:,.0f}",
+                figure(load.p50_ms),
+                figure(load.p99_ms),
+                p999,
+                figure(load.longest_ms),
+                f"{load.extra.get('given_up_calls', 0.0):,.0f}",
+                f"{load.errors:,}",
+            )
+        )
         histograms.append((number, distribution([one.measurement])))
         legend.append((number, name))
     return Section(
-        name="load", title="Latency at parts of the peak",
+        name="load",
+        title="Latency at parts of the peak",
         about="The peak is that of 256 callers in a closed loop. The other loads begin calls at a rate, and "
         "latencies count from when a call was due.",
         head=["load", "writes/s", "p50 ms", "p99 ms", "p99.9 ms", "longest ms", "given up", "errors"],
-        rows=rows, panels=list(distribution_panel("all loads", histograms)), legend=legend,
+        rows=rows,
+        panels=list(distribution_panel("all loads", histograms)),
+        legend=legend,
     )
 
 
 def _idle(found: Sequence[Idle]) -> Section:
     rows = [
         (
-            f"{one.groups}", f"{len(one.resident_mb)}", figure(one.seconds),
-            figure(max(one.resident_mb)), figure(median(one.resident_mb)),
-            figure(max(one.cpu_percent)), figure(median(one.cpu_percent)),
-            figure(one.founded_seconds), figure(one.restart_seconds),
+            f"{one.groups}",
+            f"{len(one.resident_mb)}",
+            figure(one.seconds),
+            figure(max(one.resident_mb)),
+            figure(median(one.resident_mb)),
+            figure(max(one.cpu_percent)),
+            figure(median(one.cpu_percent)),
+            figure(one.founded_seconds),
+            figure(one.restart_seconds),
         )
         for one in found
     ]
     head = [
-        "groups", "nodes", "seconds", "most MB", "median MB", "most CPU %", "median CPU %", "bootstrap s",
+        "groups",
+        "nodes",
+        "seconds",
+        "most MB",
+        "median MB",
+        "most CPU %",
+        "median CPU %",
+        "bootstrap s",
         "restart s",
     ]
     return Section(
-        name="idle", title="Idle nodes",
+        name="idle",
+        title="Idle nodes",
         about="Resident memory, CPU time as a part of one core, and the time until new nodes serve, and"
         " one that starts again.",
-        head=head, rows=rows,
+        head=head,
+        rows=rows,
     )
 
 
@@ -268,9 +346,11 @@ def _size(found: Sequence[Sized]) -> Section:
         title = f"{name}, {unit}" if unit else name
         rows.append((title, *(_DASH if value is None else figure(value) for value in row)))
     return Section(
-        name="size", title="Ten times the usual size",
+        name="size",
+        title="Ten times the usual size",
         about="Three nodes whose memory is limited. At scale 1 they hold 10 million entries of 100 bytes in "
         "two maps, a list of a million elements and 10,000 other primitives, written while one node was "
         "away. A few callers write to a small map meanwhile.",
-        head=["", *(f"scale {scale:g}" for scale in scales)], rows=rows,
+        head=["", *(f"scale {scale:g}" for scale in scales)],
+        rows=rows,
     )

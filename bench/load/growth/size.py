@@ -114,7 +114,8 @@ class _Sizing:
     def _read(self, cluster: Nodes) -> Iterator[_Result]:
         for name, work in (
             ("entries read all over", lambda url: read_samples(url, self._entries // len(MAPS), MAPS[0])),
-            ("middle of the list read", self._get_middle), ("names listed", _list_names),
+            ("middle of the list read", self._get_middle),
+            ("names listed", _list_names),
             ("hashes of all replicas", _compare),
         ):
             yield name, "s", self._timed(cluster, work, STAYED[:1])
@@ -198,9 +199,12 @@ async def _create(client: Client, numbers: Iterator[int]) -> None:
 async def _make(client: Client, name: str, number: int) -> None:
     """Creates a primitive with its first write."""
     makes: tuple[Callable[[], Awaitable[object]], ...] = (
-        client.counter(name).increment, lambda: client.map(name).put("key", number),
-        lambda: client.value(name).set(number), lambda: client.queue(name).offer(number),
-        lambda: client.set(name).add(number), lambda: client.list(name).append(number),
+        client.counter(name).increment,
+        lambda: client.map(name).put("key", number),
+        lambda: client.value(name).set(number),
+        lambda: client.queue(name).offer(number),
+        lambda: client.set(name).add(number),
+        lambda: client.list(name).append(number),
     )
     await makes[number % len(makes)]()
 

@@ -46,8 +46,13 @@ def _measure(cluster: Nodes, entries: int, value_bytes: int) -> State:
     took = cluster.run(fill, cluster.url(NODE), entries, value_bytes)
     pid = cluster.pid(NODE)
     found = State(
-        entries=entries, value_bytes=value_bytes, written_s=took, disk_mb=size_mb(cluster.data),
-        resident_mb=resident_mb(pid), peak_mb=peak_mb(pid), restarts=[],
+        entries=entries,
+        value_bytes=value_bytes,
+        written_s=took,
+        disk_mb=size_mb(cluster.data),
+        resident_mb=resident_mb(pid),
+        peak_mb=peak_mb(pid),
+        restarts=[],
     )
     say(f"state: {took:.1f} s, {found.disk_mb:,.0f} MB on disk, {found.resident_mb:.0f} MB of memory")
     for number in (signal.SIGKILL, signal.SIGTERM):

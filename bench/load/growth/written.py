@@ -69,8 +69,12 @@ def measure(options: Options) -> Iterator[Written]:
             written = [job for one in databases(cluster.data) for job in jobs(one, observer.began)]
             tables = [job for job in written if job.ended <= observer.ended]
         found = Written(
-            value_bytes=value_bytes, puts=load.operations, seconds=load.seconds, nodes=options.nodes,
-            wal_bytes=observer.wal_bytes, kernel_bytes=observer.kernel_bytes,
+            value_bytes=value_bytes,
+            puts=load.operations,
+            seconds=load.seconds,
+            nodes=options.nodes,
+            wal_bytes=observer.wal_bytes,
+            kernel_bytes=observer.kernel_bytes,
             flushed_bytes=sum(job.written_bytes for job in tables if job.kind == "flush"),
             compacted_bytes=sum(job.written_bytes for job in tables if job.kind == "compaction"),
         )
@@ -90,8 +94,14 @@ def measure_snapshot(options: Options) -> Iterator[CaughtUp]:
         installed = cluster.run(_catch_up, cluster)
         took, pid = time.monotonic() - began, cluster.pid(AWAY)
         found = CaughtUp(
-            value_bytes=value_bytes, puts=puts, keys=keys, groups=groups, snapshots=installed, seconds=took,
-            received_bytes=received_bytes(pid), kernel_bytes=spent(pid).written_bytes,
+            value_bytes=value_bytes,
+            puts=puts,
+            keys=keys,
+            groups=groups,
+            snapshots=installed,
+            seconds=took,
+            received_bytes=received_bytes(pid),
+            kernel_bytes=spent(pid).written_bytes,
         )
     say(f"snapshot: caught up after {took:.1f} s with {installed} snapshots")
     yield found

@@ -51,8 +51,17 @@ def bootstrapped(nodes: int, groups: int, zones: int) -> ClusterState:
     )
     empty = ShardMap(1, bytes(16), bytes(16), infos, groups={}, owners=[0] * SLOTS, epochs=[1] * SLOTS)
     state = ClusterState(
-        empty, LEVEL, members, placements={SYSTEM_GROUP: system}, initial_replicas={}, next_replica=nodes + 1,
-        next_group=1, next_move=1, initial_groups=0, moves={}, settings={},
+        empty,
+        LEVEL,
+        members,
+        placements={SYSTEM_GROUP: system},
+        initial_replicas={},
+        next_replica=nodes + 1,
+        next_group=1,
+        next_move=1,
+        initial_groups=0,
+        moves={},
+        settings={},
     )
     placements = {SYSTEM_GROUP: system}
     next_replica = nodes + 1
@@ -131,8 +140,10 @@ def main(given: Sequence[str] | None = None) -> None:
     leaders = {group: placed[0].node for group, placed in state.placements.items()}
     encoded, encoding = _timed(state.shard_map.with_leaders(leaders).encode)
     _, decoding = _timed(lambda: ShardMap.decode(encoded))
-    print(f"shard map           {len(encoded):,} bytes; {1000 * encoding:.0f} ms to encode, "
-          f"{1000 * decoding:.0f} ms to decode")
+    print(
+        f"shard map           {len(encoded):,} bytes; {1000 * encoding:.0f} ms to encode, "
+        f"{1000 * decoding:.0f} ms to decode"
+    )
     _lose_zone(state)
 
 

@@ -50,8 +50,15 @@ def microseconds(step: str, count: int, repeats: int) -> float:
 def instructions(steps: Sequence[str]) -> list[float]:
     """Instructions for each command of these steps."""
     command = [
-        "valgrind", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null",
-        sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "quorate.bench.micro", "--forks",
+        "valgrind",
+        "--tool=cachegrind",
+        "--cache-sim=no",
+        "--cachegrind-out-file=/dev/null",
+        sys.executable,
+        *(["-P"] if sys.flags.safe_path else []),
+        "-m",
+        "quorate.bench.micro",
+        "--forks",
         *(f"--only={step}" for step in steps),
     ]
     environment = {**os.environ, "PYTHONHASHSEED": "0"}
@@ -120,7 +127,8 @@ def main() -> None:
     shown = Table("step", unit, title="each command")
     shown.columns[1].justify = "right"
     costs = (
-        [f"{count:,.0f}" for count in instructions(steps)] if arguments.instructions
+        [f"{count:,.0f}" for count in instructions(steps)]
+        if arguments.instructions
         else [f"{microseconds(step, arguments.count, arguments.repeats):.2f}" for step in steps]
     )
     for step, cost in zip(steps, costs, strict=True):

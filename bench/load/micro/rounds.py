@@ -32,7 +32,10 @@ from quorate.shards.storage.store.rocks import RocksStore
 NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
 FOUNDING: Final = InitialCluster(
     tuple(NodeInfo(node, f"n{node}", ADDRESS, ADDRESS, bytes((node,)) * 16) for node in NODES),
-    GROUPS, len(NODES), together=True, level=LEVEL,
+    GROUPS,
+    len(NODES),
+    together=True,
+    level=LEVEL,
 )
 TURN_MS: Final = 3
 TURNS_MAX: Final = 5_000
@@ -67,7 +70,11 @@ class ManualClock:
 
 def _engine(node: NodeId, store: Store, clock: ManualClock) -> Engine:
     engine = Engine(
-        node=node, boot_id=_boot(node), store=store, clock=clock, random=Random(node),
+        node=node,
+        boot_id=_boot(node),
+        store=store,
+        clock=clock,
+        random=Random(node),
         settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
     )
     engine.start()
@@ -236,6 +243,7 @@ def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
 
 ROUNDS: Final[Mapping[str, Callable[[int], Sample]]] = {
     f"entry of {size} in a round of {GROUPS}, {who}": _rounds(node, size)
-    for size in (1, 4) for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
+    for size in (1, 4)
+    for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
 }
 """Functions that prepare a step for a number of entries."""

@@ -147,10 +147,23 @@ class Session:
 
     def _record(self, type: int, primitive: PrimitiveId, op: int, args: list[object], body: bytes) -> bytes:
         self._sequence += 1
-        return encode_command(Command(
-            SESSION_ID, self.number, self._slot, 1, self._sequence, max(0, self._sequence - IN_FLIGHT),
-            primitive, 0, type, op, (), args, body,
-        ))
+        return encode_command(
+            Command(
+                SESSION_ID,
+                self.number,
+                self._slot,
+                1,
+                self._sequence,
+                max(0, self._sequence - IN_FLIGHT),
+                primitive,
+                0,
+                type,
+                op,
+                (),
+                args,
+                body,
+            )
+        )
 
     def puts(self, count: int) -> list[bytes]:
         """Puts to a thousand keys."""
@@ -168,19 +181,45 @@ class Session:
             args = [[encode_key(f"key{n % KEYS:06}")] for n in range(at, min(at + size, count))]
             first = self._sequence + 1
             self._sequence += len(args)
-            records.append(encode_batch(CommandBatch(
-                SESSION_ID, self.number, self._slot, 1, first, max(0, first - IN_FLIGHT), self.map, 0,
-                Map.TYPE, Op.PUT, (), args, [value] * len(args),
-            )))
+            records.append(
+                encode_batch(
+                    CommandBatch(
+                        SESSION_ID,
+                        self.number,
+                        self._slot,
+                        1,
+                        first,
+                        max(0, first - IN_FLIGHT),
+                        self.map,
+                        0,
+                        Map.TYPE,
+                        Op.PUT,
+                        (),
+                        args,
+                        [value] * len(args),
+                    )
+                )
+            )
         return records
 
     def gets(self, count: int) -> list[bytes]:
         """Linearizable reads of the keys that :meth:`puts` writes."""
         return [
-            encode_query(Query(
-                self._slot, 1, self.map, 0, Map.TYPE, QueryOp.GET, Read.LINEARIZABLE, 0,
-                [encode_key(f"key{n % KEYS:06}")], b"",
-            )) for n in range(count)
+            encode_query(
+                Query(
+                    self._slot,
+                    1,
+                    self.map,
+                    0,
+                    Map.TYPE,
+                    QueryOp.GET,
+                    Read.LINEARIZABLE,
+                    0,
+                    [encode_key(f"key{n % KEYS:06}")],
+                    b"",
+                )
+            )
+            for n in range(count)
         ]
 
     def increments(self, count: int) -> list[bytes]:
@@ -243,10 +282,23 @@ def _encode(count: int) -> Sample:
 
     def run() -> None:
         for key in keys:
-            encode_command(Command(
-                SESSION_ID, 42, SLOT, 1, 100, 90, CATALOG_ID, 0, 16, 1, (), [encode_key(key)],
-                encode_value(value),
-            ))
+            encode_command(
+                Command(
+                    SESSION_ID,
+                    42,
+                    SLOT,
+                    1,
+                    100,
+                    90,
+                    CATALOG_ID,
+                    0,
+                    16,
+                    1,
+                    (),
+                    [encode_key(key)],
+                    encode_value(value),
+                )
+            )
 
     return Sample(run, count)
 
@@ -353,7 +405,13 @@ class FakeNode:
         owners = [slot % GROUPS + 1 for slot in range(SLOTS)]
         leaders = dict.fromkeys(groups, node.id)
         self._map = ShardMap(
-            1, bytes(16), bytes(16), nodes={node.id: node}, groups=groups, owners=owners, epochs=[1] * SLOTS,
+            1,
+            bytes(16),
+            bytes(16),
+            nodes={node.id: node},
+            groups=groups,
+            owners=owners,
+            epochs=[1] * SLOTS,
             leaders=leaders,
         ).encode()
 
@@ -454,7 +512,11 @@ class SingleNode:
         self._requests = 0
         node = NodeInfo(NodeId(1), "n1", ADDRESS, ADDRESS, bytes(16))
         self.engine: Final = Engine(
-            node=node.id, boot_id=bytes(16), store=SimStore(self._disk), clock=self, random=Random(1),
+            node=node.id,
+            boot_id=bytes(16),
+            store=SimStore(self._disk),
+            clock=self,
+            random=Random(1),
             settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
         )
         self.engine.start()

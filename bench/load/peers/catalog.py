@@ -88,8 +88,13 @@ def etcd_command(arguments: LoaderArguments) -> list[str]:
 def zookeeper_command(arguments: LoaderArguments) -> list[str]:
     """The load generator in Java."""
     return [
-        find_program("java") or "java", "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-        "-cp", f"{ZOOKEEPER_CLASSES}:{CLASSPATH}", "ZookeeperLoad", *native_options(arguments),
+        find_program("java") or "java",
+        "-Xmx1000m",
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        "-cp",
+        f"{ZOOKEEPER_CLASSES}:{CLASSPATH}",
+        "ZookeeperLoad",
+        *native_options(arguments),
     ]
 
 
@@ -97,9 +102,20 @@ def native_options(arguments: LoaderArguments) -> list[str]:
     """The options that the load generators in Go and Java share."""
     shape = arguments.shape
     found = [
-        "--target", arguments.target, "--workload", shape.workload, "--callers", f"{shape.callers}",
-        "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
-        "--seconds", f"{arguments.seconds}", "--warm-up", f"{arguments.warm_up}",
+        "--target",
+        arguments.target,
+        "--workload",
+        shape.workload,
+        "--callers",
+        f"{shape.callers}",
+        "--value-bytes",
+        f"{shape.value_bytes}",
+        "--keys",
+        f"{shape.keys}",
+        "--seconds",
+        f"{arguments.seconds}",
+        "--warm-up",
+        f"{arguments.warm_up}",
     ]
     if shape.clients > 1:
         found += ["--clients", f"{shape.clients}"]
@@ -108,15 +124,36 @@ def native_options(arguments: LoaderArguments) -> list[str]:
 
 # --- The systems --------------------------------------------------------------------------------------
 
-ETCD_WORKLOADS: Final = frozenset({
-    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "sessions", "fanout",
-    "recovery",
-})
+ETCD_WORKLOADS: Final = frozenset(
+    {
+        "write",
+        "read",
+        "read-sequential",
+        "mixed",
+        "counter",
+        "lock",
+        "lock-contended",
+        "sessions",
+        "fanout",
+        "recovery",
+    }
+)
 ETCD_NATIVE_WORKLOADS: Final = (ETCD_WORKLOADS | {"election"}) - {"recovery"}
-ZOOKEEPER_WORKLOADS: Final = frozenset({
-    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "election", "queue",
-    "sessions", "recovery",
-})
+ZOOKEEPER_WORKLOADS: Final = frozenset(
+    {
+        "write",
+        "read",
+        "read-sequential",
+        "mixed",
+        "counter",
+        "lock",
+        "lock-contended",
+        "election",
+        "queue",
+        "sessions",
+        "recovery",
+    }
+)
 ZOOKEEPER_NATIVE_WORKLOADS: Final = frozenset({"write", "read", "read-sequential", "mixed", "fanout"})
 NATS_WORKLOADS: Final = frozenset({"write", "read", "mixed", "queue", "sessions", "fanout"})
 PYSYNCOBJ_WORKLOADS: Final = frozenset({"write", "counter", "queue"})
@@ -155,7 +192,8 @@ GO_PROGRAM: Final = installing.file(
 _ZOOKEEPER: Final = installing.first(
     installing.program("java", "default-jre-headless"),
     installing.file(
-        JARS / "zookeeper.jar", "ZooKeeper is not installed",
+        JARS / "zookeeper.jar",
+        "ZooKeeper is not installed",
         "run `make install-peers` as root, or `apt-get install zookeeper`",
     ),
 )
@@ -163,45 +201,80 @@ _ZOOKEEPER: Final = installing.first(
 
 def _pysyncobj(name: str, title: str, periods: Periods) -> Peer:
     return Peer(
-        name=name, title=title, server=name, workloads=PYSYNCOBJ_WORKLOADS, note=PYSYNCOBJ_NOTE,
-        starter=partial(start_pysyncobj, periods=periods), command=python("pysyncobj_load"),
-        lacks=installing.module("pysyncobj", "pysyncobj"), versions=versions(lambda: "", "pysyncobj"),
+        name=name,
+        title=title,
+        server=name,
+        workloads=PYSYNCOBJ_WORKLOADS,
+        note=PYSYNCOBJ_NOTE,
+        starter=partial(start_pysyncobj, periods=periods),
+        command=python("pysyncobj_load"),
+        lacks=installing.module("pysyncobj", "pysyncobj"),
+        versions=versions(lambda: "", "pysyncobj"),
         spreads=False,
     )
 
 
 SUBJECTS: Final[tuple[Subject, ...]] = (
     Peer(
-        name="etcd", title="etcd (Python, aetcd)", server="etcd", workloads=ETCD_WORKLOADS, note=ETCD_NOTE,
-        starter=start_etcd, command=python("etcd_load"), versions=versions(etcd_version, "aetcd", "grpcio"),
+        name="etcd",
+        title="etcd (Python, aetcd)",
+        server="etcd",
+        workloads=ETCD_WORKLOADS,
+        note=ETCD_NOTE,
+        starter=start_etcd,
+        command=python("etcd_load"),
+        versions=versions(etcd_version, "aetcd", "grpcio"),
         lacks=installing.first(_lacks_etcd, installing.module("aetcd", "aetcd")),
     ),
     Peer(
-        name="etcd-native", title="etcd (Go)", server="etcd", workloads=ETCD_NATIVE_WORKLOADS | HOLDING,
+        name="etcd-native",
+        title="etcd (Go)",
+        server="etcd",
+        workloads=ETCD_NATIVE_WORKLOADS | HOLDING,
         note=f"{ETCD_NOTE}, 64 on a connection",
-        starter=start_etcd, command=etcd_command, versions=etcd_go_version,
+        starter=start_etcd,
+        command=etcd_command,
+        versions=etcd_go_version,
         lacks=installing.first(_lacks_etcd, GO_PROGRAM),
     ),
     Peer(
-        name="zookeeper", title="ZooKeeper (Python, kazoo)", server="zookeeper",
-        workloads=ZOOKEEPER_WORKLOADS, note=ZOOKEEPER_NOTE,
-        starter=start_zookeeper, command=python("zookeeper_load"),
+        name="zookeeper",
+        title="ZooKeeper (Python, kazoo)",
+        server="zookeeper",
+        workloads=ZOOKEEPER_WORKLOADS,
+        note=ZOOKEEPER_NOTE,
+        starter=start_zookeeper,
+        command=python("zookeeper_load"),
         versions=versions(zookeeper_version, "kazoo"),
         lacks=installing.first(_ZOOKEEPER, installing.module("kazoo", "kazoo")),
     ),
     Peer(
-        name="zookeeper-native", title="ZooKeeper (Java, asynchronous)", server="zookeeper",
-        workloads=ZOOKEEPER_NATIVE_WORKLOADS, note=f"{ZOOKEEPER_NOTE}; 64 callers on a connection",
-        starter=start_zookeeper, command=zookeeper_command, versions=zookeeper_version,
-        lacks=installing.first(_ZOOKEEPER, installing.file(
-            ZOOKEEPER_CLASSES / "ZookeeperLoad.class", "the load generator in Java is not built",
-            f"install default-jdk-headless and {HOW_CLIENTS}",
-        )),
+        name="zookeeper-native",
+        title="ZooKeeper (Java, asynchronous)",
+        server="zookeeper",
+        workloads=ZOOKEEPER_NATIVE_WORKLOADS,
+        note=f"{ZOOKEEPER_NOTE}; 64 callers on a connection",
+        starter=start_zookeeper,
+        command=zookeeper_command,
+        versions=zookeeper_version,
+        lacks=installing.first(
+            _ZOOKEEPER,
+            installing.file(
+                ZOOKEEPER_CLASSES / "ZookeeperLoad.class",
+                "the load generator in Java is not built",
+                f"install default-jdk-headless and {HOW_CLIENTS}",
+            ),
+        ),
     ),
     Peer(
-        name="nats", title="NATS JetStream key-value (Python, nats-py)", server="nats",
-        workloads=NATS_WORKLOADS, note=NATS_NOTE,
-        starter=start_nats, command=python("nats_load"), versions=versions(nats_version, "nats-py"),
+        name="nats",
+        title="NATS JetStream key-value (Python, nats-py)",
+        server="nats",
+        workloads=NATS_WORKLOADS,
+        note=NATS_NOTE,
+        starter=start_nats,
+        command=python("nats_load"),
+        versions=versions(nats_version, "nats-py"),
         lacks=installing.first(
             installing.program("nats-server", "nats-server"), installing.module("nats", "nats-py")
         ),
@@ -209,8 +282,14 @@ SUBJECTS: Final[tuple[Subject, ...]] = (
     _pysyncobj("pysyncobj", "PySyncObj", DEFAULT),
     _pysyncobj("pysyncobj-tuned", "PySyncObj, every 2 ms", SHORT),
     Peer(
-        name="floor", title="bare pipeline", server="floor", workloads=frozenset({"write"}),
-        note=PIPELINE_NOTE, starter=start_pipeline, command=python("pipeline_load"), lacks=lambda: None,
+        name="floor",
+        title="bare pipeline",
+        server="floor",
+        workloads=frozenset({"write"}),
+        note=PIPELINE_NOTE,
+        starter=start_pipeline,
+        command=python("pipeline_load"),
+        lacks=lambda: None,
         versions=versions(lambda: "the pipeline of this version", "rocksdict"),
     ),
 )

@@ -92,8 +92,14 @@ def operation(client: Any, target: str, shape: Shape, caller: int) -> Operation:
             await own.get(key(keys.name()))
 
     return {
-        "write": write, "read": read, "read-sequential": read, "counter": increment, "lock": lock,
-        "mixed": lambda: write() if keys.writes() else read(), "lock-contended": lock, "sessions": session,
+        "write": write,
+        "read": read,
+        "read-sequential": read,
+        "counter": increment,
+        "lock": lock,
+        "mixed": lambda: write() if keys.writes() else read(),
+        "lock-contended": lock,
+        "sessions": session,
     }[shape.workload]
 
 

@@ -38,18 +38,28 @@ class QuorateGo(QuorateSubject):
 
 GO_CLIENTS: Final[tuple[Subject, ...]] = (
     QuorateGo(
-        "quorate-go", "Quorate (Go, proxy)", note="the proxy's CPU time is not counted", workloads=_WORKLOADS,
+        "quorate-go",
+        "Quorate (Go, proxy)",
+        note="the proxy's CPU time is not counted",
+        workloads=_WORKLOADS,
         spreads=False,  # Each client would need a proxy process.
     ),
     QuorateGo(
-        "quorate-go-grpc", "Quorate (Go, --grpc)", note="each client uses one random node", grpc=True,
+        "quorate-go-grpc",
+        "Quorate (Go, --grpc)",
+        note="each client uses one random node",
+        grpc=True,
         workloads=_WORKLOADS,
     ),
     catalog.Peer(
-        name="etcd36-native", title="etcd 3.6 (Go)", server="etcd36",
+        name="etcd36-native",
+        title="etcd 3.6 (Go)",
+        server="etcd36",
         workloads=catalog.ETCD_NATIVE_WORKLOADS | HOLDING,
-        note=f"{catalog.ETCD_NOTE}, 64 on a connection", starter=partial(start_etcd, program=_MEMBER),
-        command=catalog.etcd_command, versions=lambda: f"etcd 3.6, {go_client_version()}",
+        note=f"{catalog.ETCD_NOTE}, 64 on a connection",
+        starter=partial(start_etcd, program=_MEMBER),
+        command=catalog.etcd_command,
+        versions=lambda: f"etcd 3.6, {go_client_version()}",
         lacks=installing.first(catalog.GO_PROGRAM, installing.file(_MEMBER, "etcd 3.6 is not built", _HOW)),
     ),
 )

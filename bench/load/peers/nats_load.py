@@ -50,9 +50,11 @@ async def prepare(context: Any, shape: Shape) -> Any:
     for names in batches(shape, 1 << 20):
         await asyncio.gather(*(bucket.put(name, value) for name in names))
     if shape.workload == "queue":
-        await context.add_stream(StreamConfig(
-            name=QUEUE, subjects=[QUEUE], retention=RetentionPolicy.WORK_QUEUE, num_replicas=shape.nodes
-        ))
+        await context.add_stream(
+            StreamConfig(
+                name=QUEUE, subjects=[QUEUE], retention=RetentionPolicy.WORK_QUEUE, num_replicas=shape.nodes
+            )
+        )
     return bucket
 
 
@@ -84,7 +86,9 @@ async def operation(context: Any, bucket: Any, target: str, shape: Shape, caller
 
         return pair
     return {
-        "write": write, "read": read, "sessions": session,
+        "write": write,
+        "read": read,
+        "sessions": session,
         "mixed": lambda: write() if keys.writes() else read(),
     }[shape.workload]
 

@@ -32,7 +32,9 @@ def configuration(name: str, data: Path, ports: tuple[int, int, int], routes: li
     """The configuration file of a server."""
     client, monitor, route = ports
     lines = [
-        f"server_name: {name}", f'listen: "127.0.0.1:{client}"', f'http: "127.0.0.1:{monitor}"',
+        f"server_name: {name}",
+        f'listen: "127.0.0.1:{client}"',
+        f'http: "127.0.0.1:{monitor}"',
         f'jetstream {{ store_dir: "{data}", max_file_store: 50GB }}',
     ]
     if len(routes) > 1:

@@ -78,7 +78,10 @@ def operation(connection: AsyncConnection[Any], shape: Shape, caller: int) -> Op
         return await (await reading.execute(_INCREMENT)).fetchone()
 
     return {
-        "write": write, "read": read, "counter": count, "mixed": lambda: write() if keys.writes() else read(),
+        "write": write,
+        "read": read,
+        "counter": count,
+        "mixed": lambda: write() if keys.writes() else read(),
     }[shape.workload]
 
 

@@ -19,13 +19,7 @@ from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster, Subject
 from quorate.bench.verify.postgres.processes import Processes
-from quorate.bench.verify.postgres.server import (
-    MISSING,
-    VARIABLE,
-    Postgres,
-    programs,
-    unprivileged,
-)
+from quorate.bench.verify.postgres.server import MISSING, VARIABLE, Postgres, programs, unprivileged
 
 POSTGRES_WORKLOADS: Final = frozenset({"write", "read", "mixed", "counter"})
 CALLERS_MAX: Final = 2048
@@ -222,7 +216,9 @@ class PostgresAlone:
 
 ON_POSTGRES: Final[tuple[Subject, ...]] = (
     QuoratePostgres(
-        "quorate-postgres", "Quorate on PostgreSQL", workloads=frozenset(loader.WORKLOADS),
+        "quorate-postgres",
+        "Quorate on PostgreSQL",
+        workloads=frozenset(loader.WORKLOADS),
         note="an active process and a standby; PostgreSQL has no replica, syncs each commit, and its CPU "
         "time counts as the servers'",
     ),

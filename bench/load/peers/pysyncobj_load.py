@@ -28,7 +28,10 @@ def leader(target: str) -> tuple[str, int]:
 def run(arguments: LoaderArguments) -> Load:
     """Makes the load."""
     asked = {
-        "ask": "load", "shape": arguments.shape, "seconds": arguments.seconds, "warm_up": arguments.warm_up,
+        "ask": "load",
+        "shape": arguments.shape,
+        "seconds": arguments.seconds,
+        "warm_up": arguments.warm_up,
     }
     address = leader(arguments.target)
     with socket.create_connection(address) as connection, connection.makefile("rb") as answers:

@@ -53,8 +53,10 @@ class Node:
         self.count: Final[Any] = ReplCounter()
         self.queue: Final[Any] = ReplQueue()
         configuration = SyncObjConf(
-            autoTickPeriod=periods.tick_seconds, appendEntriesPeriod=periods.append_seconds,
-            journalFile=str(directory / "journal"), fullDumpFile=str(directory / "dump"),
+            autoTickPeriod=periods.tick_seconds,
+            appendEntriesPeriod=periods.append_seconds,
+            journalFile=str(directory / "journal"),
+            fullDumpFile=str(directory / "dump"),
         )
         consumers = [self.entries, self.count, self.queue]
         self.replication: Final[Any] = SyncObj(own, others, conf=configuration, consumers=consumers)
@@ -91,7 +93,8 @@ class Node:
 
         calls: dict[str, Call] = {
             "write": lambda: self.entries.set(keys.name(), value, **wait),
-            "counter": lambda: self.count.inc(**wait), "queue": pair,
+            "counter": lambda: self.count.inc(**wait),
+            "queue": pair,
         }
         return calls[shape.workload]
 

@@ -47,10 +47,22 @@ def command(data: Path, members: list[int], control: int, number: int, periods: 
     addresses = [f"127.0.0.1:{port}" for port in members]
     own = addresses.pop(number)
     return [
-        sys.executable, "-P", "-m", "quorate.bench.peers.pysyncobj_node",
-        "--own", own, "--others", ",".join(addresses), "--control", f"{control}",
-        "--directory", str(data), "--tick-seconds", f"{periods.tick_seconds:g}",
-        "--append-seconds", f"{periods.append_seconds:g}",
+        sys.executable,
+        "-P",
+        "-m",
+        "quorate.bench.peers.pysyncobj_node",
+        "--own",
+        own,
+        "--others",
+        ",".join(addresses),
+        "--control",
+        f"{control}",
+        "--directory",
+        str(data),
+        "--tick-seconds",
+        f"{periods.tick_seconds:g}",
+        "--append-seconds",
+        f"{periods.append_seconds:g}",
     ]
 
 

@@ -115,10 +115,15 @@ def operation(client: Any, target: str, shape: Shape, caller: int) -> Call:
         return lambda: counter + 1
 
     made: dict[str, Callable[[], Call]] = {
-        "write": lambda: write, "read": lambda: read, "read-sequential": lambda: read_sequential,
-        "mixed": lambda: lambda: write() if keys.writes() else read(), "sessions": lambda: session,
-        "lock": lambda: lock_and_release(caller), "lock-contended": lambda: lock_and_release(0),
-        "queue": offer_and_take, "counter": increment,
+        "write": lambda: write,
+        "read": lambda: read,
+        "read-sequential": lambda: read_sequential,
+        "mixed": lambda: lambda: write() if keys.writes() else read(),
+        "sessions": lambda: session,
+        "lock": lambda: lock_and_release(caller),
+        "lock-contended": lambda: lock_and_release(0),
+        "queue": offer_and_take,
+        "counter": increment,
     }
     return made[shape.workload]()
 
@@ -175,8 +180,10 @@ def recover(client: Any, arguments: LoaderArguments) -> Load:
     """One writer, whose client finds another server when it loses one."""
     value = value_of(arguments.shape)
     side = Side(
-        lambda number: asyncio.to_thread(client.set, path(key_name(number)), value), zookeeper_leads,
-        zookeeper_serves, FAILURES,
+        lambda number: asyncio.to_thread(client.set, path(key_name(number)), value),
+        zookeeper_leads,
+        zookeeper_serves,
+        FAILURES,
     )
     return asyncio.run(measure_recovery(arguments, side))
 

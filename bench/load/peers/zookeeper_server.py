@@ -42,9 +42,16 @@ def start_zookeeper(directory: Path, nodes: int) -> Servers:
 def configuration(data: Path, client: int, quorum: list[int], election: list[int]) -> str:
     """The configuration file of a server."""
     lines = [
-        f"dataDir={data}/snapshots", f"dataLogDir={data}/log", f"clientPort={client}",
-        "clientPortAddress=127.0.0.1", "tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0",
-        "admin.enableServer=false", "4lw.commands.whitelist=srvr,mntr",
+        f"dataDir={data}/snapshots",
+        f"dataLogDir={data}/log",
+        f"clientPort={client}",
+        "clientPortAddress=127.0.0.1",
+        "tickTime=2000",
+        "initLimit=10",
+        "syncLimit=5",
+        "maxClientCnxns=0",
+        "admin.enableServer=false",
+        "4lw.commands.whitelist=srvr,mntr",
     ]
     if len(quorum) > 1:
         lines += [
@@ -57,9 +64,14 @@ def configuration(data: Path, client: int, quorum: list[int], election: list[int
 def command(file: Path) -> list[str]:
     """The command line of one server."""
     return [
-        find_program("java") or "java", HEAP, "-cp", CLASSPATH,
-        "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.jmx.log4j.disable=true",
-        MAIN, str(file),
+        find_program("java") or "java",
+        HEAP,
+        "-cp",
+        CLASSPATH,
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+        "-Dzookeeper.jmx.log4j.disable=true",
+        MAIN,
+        str(file),
     ]
 
 

@@ -46,7 +46,10 @@ def run(arguments: argparse.Namespace) -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     phases = {
-        "overload": overload, "connects": new_connections, "idle": idle_connections, "readers": slow_readers,
+        "overload": overload,
+        "connects": new_connections,
+        "idle": idle_connections,
+        "readers": slow_readers,
     }
     with nodes(arguments.port, arguments.groups) as cluster:
         time.sleep(SETTLE_SECONDS)
@@ -142,8 +145,10 @@ def idle_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
         show(f"without idle connections: {writers.measure(arguments.seconds)}")
         memory = _resident_mib(cluster)
         took = dialler.keep(arguments.connections)
-        show(f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
-             f"{_resident_mib(cluster) - memory:.0f} MiB")
+        show(
+            f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
+            f"{_resident_mib(cluster) - memory:.0f} MiB"
+        )
         time.sleep(SETTLE_SECONDS)
         _compare(arguments, writers, dialler)
 
@@ -159,9 +164,11 @@ def _compare(arguments: argparse.Namespace, writers: BackgroundWriters, dialler:
         pressed.append(writers.take())
     p99, pressed_p99 = (median(one.p99_ms for one in found) for found in (usual, pressed))
     rate = sum(one.connections for one in served) / sum(one.seconds for one in served)
-    show(f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
-          f"{rate:.0f} new connections a second; the slowest was greeted after "
-          f"{max(one.slowest_ms for one in served):.0f} ms")
+    show(
+        f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
+        f"{rate:.0f} new connections a second; the slowest was greeted after "
+        f"{max(one.slowest_ms for one in served):.0f} ms"
+    )
 
 
 def _addresses(cluster: Nodes) -> list[tuple[str, int]]:
@@ -179,8 +186,10 @@ def slow_readers(cluster: Nodes, arguments: argparse.Namespace) -> None:
     """Makes clients ask for much and read nothing, and measures the memory of the nodes."""
     before = _resident_mib(cluster)
     open_after, most = cluster.run(_read_nothing, arguments.readers, cluster)
-    show(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
-          f"{open_after} were still connected after {SILENCE_SECONDS} s")
+    show(
+        f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
+        f"{open_after} were still connected after {SILENCE_SECONDS} s"
+    )
 
 
 async def _read_nothing(readers: int, cluster: Nodes) -> tuple[int, float]:

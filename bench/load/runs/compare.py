@@ -105,8 +105,11 @@ def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Compa
 
 
 def _add(
-    found: Comparison, key: tuple[str, Shape], old: tuple[str, Medians | None],
-    new: tuple[str, Medians | None], threshold: float,
+    found: Comparison,
+    key: tuple[str, Shape],
+    old: tuple[str, Medians | None],
+    new: tuple[str, Medians | None],
+    threshold: float,
 ) -> None:
     """Adds the figures of one load."""
     subject, shape = key

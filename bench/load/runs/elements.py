@@ -81,7 +81,12 @@ def origin(measured: Measured) -> str:
     """The host, the time and the command of a measurement."""
     machine = measured.machine
     facts = (
-        f"begun {measured.began}", machine.cpu, f"{machine.cores} cores", f"{machine.memory_gb:g} GB",
-        machine.system, f"Python {machine.python}", machine.disk,
+        f"begun {measured.began}",
+        machine.cpu,
+        f"{machine.cores} cores",
+        f"{machine.memory_gb:g} GB",
+        machine.system,
+        f"Python {machine.python}",
+        machine.disk,
     )
     return f"<p>{escape(' · '.join(facts))}</p><pre>{escape(measured.command)}</pre>"

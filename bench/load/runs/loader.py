@@ -36,19 +36,36 @@ from quorate.shards.node.embedded.embedding import embedded
 
 MODULE: Final = "quorate.bench.runs.loader"
 CALLS: Final = (
-    "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "queue", "sessions",
-    "semaphore", "read-write-lock",
-    "latch", "barrier", "id-generator", "group",
-    "counter-map", "multimap",
+    "write",
+    "read",
+    "read-sequential",
+    "mixed",
+    "counter",
+    "lock",
+    "lock-contended",
+    "queue",
+    "sessions",
+    "semaphore",
+    "read-write-lock",
+    "latch",
+    "barrier",
+    "id-generator",
+    "group",
+    "counter-map",
+    "multimap",
     "work-queue",
-    "sorted-map", "sorted-set",
+    "sorted-map",
+    "sorted-set",
     "log",
     "tree",
-    "kv", "transaction",
+    "kv",
+    "transaction",
 )
 """Workloads in which each caller repeats one operation."""
 SCENARIOS: Final = {
-    "election": scenarios.hand_over, "fanout": scenarios.fan_out, "recovery": scenarios.recover,
+    "election": scenarios.hand_over,
+    "fanout": scenarios.fan_out,
+    "recovery": scenarios.recover,
 }
 WORKLOADS: Final = (*CALLS, *SCENARIOS)
 LOOPS: Final = ("trio", "asyncio", "uvloop")

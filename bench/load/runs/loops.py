@@ -27,7 +27,9 @@ _CLOCK_MONOTONIC: Final = 1
 
 
 async def measure(
-    operations: Sequence[Operation], arguments: LoaderArguments, begun: Callable[[], None],
+    operations: Sequence[Operation],
+    arguments: LoaderArguments,
+    begun: Callable[[], None],
     failures: Failures = (QuorateError,),
 ) -> Load:
     """Repeats the operations for the warm-up, calls ``begun``, and measures. Raises LoadFailed or

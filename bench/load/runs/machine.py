@@ -22,7 +22,9 @@ _PAGE: Final = b"x" * 4096
 def describe(directory: Path) -> MachineInfo:
     """This host, with the disk of an existing directory. Writes to it for a moment. Raises OSError."""
     return MachineInfo(
-        cpu=_cpu(), cores=len(os.sched_getaffinity(0)), memory_gb=round(_memory_gb(), 1),
+        cpu=_cpu(),
+        cores=len(os.sched_getaffinity(0)),
+        memory_gb=round(_memory_gb(), 1),
         system=f"{platform.system()} {platform.release()}",
         python=interpreter.description(),
         disk=f"{_disk(directory)}, {_sync_us(directory):.0f} µs a sync",

@@ -61,17 +61,24 @@ WRITTEN: Final = Figure("bytes written/op", False, _written)
 SYNCS: Final = Figure("syncs/op", False, _syncs)
 FAILED: Final = Figure("failed %", False, _failed)
 
-FIGURES: Final = (
-    THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED,
-)
+FIGURES: Final = (THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED)
 """Figures of every workload. Some loads report others in addition."""
 _ENDINGS: Final = {
-    "_per_s": True, "_s": False, "_ms": False, "_us": False, "_mb": False, "_bytes": False, "_cores": False,
+    "_per_s": True,
+    "_s": False,
+    "_ms": False,
+    "_us": False,
+    "_mb": False,
+    "_bytes": False,
+    "_cores": False,
     "_lost": False,
 }
 """Endings of the names of additional figures, and whether more is better. Other figures are not judged."""
 _HEADLINES: Final = {
-    "recovery": "gap_s", "election": P50.name, "hold": "servers_cores", "hold-kill": "served_s",
+    "recovery": "gap_s",
+    "election": P50.name,
+    "hold": "servers_cores",
+    "hold-kill": "served_s",
     "hold-restart": "served_s",
 }
 

@@ -90,8 +90,10 @@ def _names(
     others = {
         one.name
         for one in run.subjects
-        if one.name in subjects and not one.missing
-        and not subjects[one.name].missing and subjects[one.name].version != one.version
+        if one.name in subjects
+        and not one.missing
+        and not subjects[one.name].missing
+        and subjects[one.name].version != one.version
     }
     apart = again | others
     return {one.name: f"{one.name} (run {number})" if one.name in apart else one.name for one in run.subjects}

@@ -78,16 +78,29 @@ async def fill(target: Map, shape: Shape) -> None:
 def operation(client: Openers, url: str, shape: Shape, caller: int) -> Operation:
     """The call that a caller repeats. Raises KeyError for other workloads."""
     make = {
-        "write": _write, "read": _read, "read-sequential": _read, "mixed": _mixed, "counter": _count,
-        "lock": _lock, "lock-contended": _lock, "queue": _queue, "semaphore": _semaphore,
+        "write": _write,
+        "read": _read,
+        "read-sequential": _read,
+        "mixed": _mixed,
+        "counter": _count,
+        "lock": _lock,
+        "lock-contended": _lock,
+        "queue": _queue,
+        "semaphore": _semaphore,
         "read-write-lock": _read_write_lock,
-        "latch": _latch, "barrier": _barrier, "id-generator": _id, "group": _message,
-        "counter-map": _count_by_key, "multimap": _multimap,
+        "latch": _latch,
+        "barrier": _barrier,
+        "id-generator": _id,
+        "group": _message,
+        "counter-map": _count_by_key,
+        "multimap": _multimap,
         "work-queue": _work,
-        "sorted-map": _append, "sorted-set": _search,
+        "sorted-map": _append,
+        "sorted-set": _search,
         "log": _log,
         "tree": _grow,
-        "kv": _transact, "transaction": _change_three,
+        "kv": _transact,
+        "transaction": _change_three,
     }
     if shape.workload == "sessions":
         return _session(url, shape, caller)

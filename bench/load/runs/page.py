@@ -39,8 +39,10 @@ def _head(merged: Merged) -> str:
     repeats = (min(counts), max(counts))
     taken = [one for group in merged.medians for one in group.measurements]
     tiles = {
-        "systems": f"{len(merged.subjects)}", "missing": f"{len(merged.missing)}",
-        "workloads": f"{len(merged.workloads)}", "repeats": " to ".join(map(str, dict.fromkeys(repeats))),
+        "systems": f"{len(merged.subjects)}",
+        "missing": f"{len(merged.missing)}",
+        "workloads": f"{len(merged.workloads)}",
+        "repeats": " to ".join(map(str, dict.fromkeys(repeats))),
         "operations": f"{sum(one.load.operations for one in taken):,}",
         "failed calls": f"{sum(one.load.errors for one in taken):,}",
         "failed measurements": f"{len(merged.failed)}",
@@ -134,7 +136,9 @@ def _details(merged: Merged, workload: str) -> str:
         del names[FAILED.name]
     rows = [
         (
-            word_cell(loads[one.shape], "th"), word_cell(one.subject), f"{len(one.measurements)}",
+            word_cell(loads[one.shape], "th"),
+            word_cell(one.subject),
+            f"{len(one.measurements)}",
             *(_spread(one.figures.get(name)) for name in names),
         )
         for one in groups

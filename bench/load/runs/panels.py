@@ -88,7 +88,8 @@ def _swept(merged: Merged, sweep: Sweep) -> Iterator[Panel]:
     x = Axis(over.title, ticks[-1] >= 8 * ticks[0] > 0, ticks, form)
     fixed = shared(sweep.shapes)
     for figure, title, unit in (
-        (THROUGHPUT, "Throughput", "operations a second"), (P50, "Latency, p50,", "ms"),
+        (THROUGHPUT, "Throughput", "operations a second"),
+        (P50, "Latency, p50,", "ms"),
         (P99, "Latency, p99,", "ms"),
     ):
         lines = _lines(merged, sweep, figure)
@@ -179,7 +180,8 @@ def distribution_panel(where: str, histograms: Iterable[tuple[int, Any | None]])
     """Distributions by the number of their colour, if there are any."""
     lines = [
         Series(number, [Point(at, y, y, y) for at, y in nines(histogram) if y > 0])
-        for number, histogram in histograms if histogram is not None
+        for number, histogram in histograms
+        if histogram is not None
     ]
     if lines:
         furthest = int(max(point.x for line in lines for point in line.points))

@@ -21,8 +21,14 @@ MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restar
 
 
 def shapes(
-    workloads: Sequence[str], *, callers: Sequence[int] | None = None, groups: Sequence[int] = (16,),
-    value_bytes: Sequence[int] | None = None, rate: float | None = None, nodes: int = 3, keys: int = 1000,
+    workloads: Sequence[str],
+    *,
+    callers: Sequence[int] | None = None,
+    groups: Sequence[int] = (16,),
+    value_bytes: Sequence[int] | None = None,
+    rate: float | None = None,
+    nodes: int = 3,
+    keys: int = 1000,
     clients: Sequence[int] | None = None,
 ) -> list[Shape]:
     """All combinations, with ``recovery`` last. With ``clients`` and without ``callers``, each client has
@@ -42,8 +48,14 @@ def shapes(
                 for count, client_count in counts:
                     check_clients(name, count, client_count)
                     shape = Shape(
-                        workload=kind.load or name, callers=count, groups=group_count, nodes=nodes,
-                        value_bytes=size, keys=keys, rate=rate, clients=client_count,
+                        workload=kind.load or name,
+                        callers=count,
+                        groups=group_count,
+                        nodes=nodes,
+                        value_bytes=size,
+                        keys=keys,
+                        rate=rate,
+                        clients=client_count,
                     )
                     found[shape] = None
     # A killed node has lost its caches and leads fewer groups, which would change later measurements.

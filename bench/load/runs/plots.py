@@ -15,16 +15,33 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FixedLocator, FuncFormatter, LogLocator, NullLocator
 
 COLOURS: Final = (
-    "#2563c9", "#d9662b", "#1f8a5b", "#8a4fbf", "#b8891a", "#c43d6b", "#2b93a8", "#707a85", "#7a9a1f",
-    "#8c5a3c", "#3b3f9e", "#d07fb0",
+    "#2563c9",
+    "#d9662b",
+    "#1f8a5b",
+    "#8a4fbf",
+    "#b8891a",
+    "#c43d6b",
+    "#2b93a8",
+    "#707a85",
+    "#7a9a1f",
+    "#8c5a3c",
+    "#3b3f9e",
+    "#d07fb0",
 )
 """Of series, by number. They repeat after the last."""
 WIDE: Final = 10.0
 """A scale of values is logarithmic if the largest is so many times the smallest. Other scales begin at 0."""
 _SETTINGS: Final[dict[Any, Any]] = {
-    "svg.fonttype": "none", "text.parse_math": False, "font.size": 9.0, "font.family": "sans-serif",
-    "axes.spines.top": False, "axes.spines.right": False, "axes.grid": True, "axes.axisbelow": True,
-    "grid.color": "#dde2e8", "axes.edgecolor": "#dde2e8",
+    "svg.fonttype": "none",
+    "text.parse_math": False,
+    "font.size": 9.0,
+    "font.family": "sans-serif",
+    "axes.spines.top": False,
+    "axes.spines.right": False,
+    "axes.grid": True,
+    "axes.axisbelow": True,
+    "grid.color": "#dde2e8",
+    "axes.edgecolor": "#dde2e8",
 }
 
 

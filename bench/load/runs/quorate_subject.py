@@ -66,11 +66,26 @@ class DevCluster(Child):
         self._metrics: Final = _MetricsReader(port + _DASHBOARD_PORT)
         directory.mkdir(parents=True, exist_ok=True)
         super().__init__(
-            [*COMMAND, "dev", "--nodes", f"{nodes}", "--port", f"{port}", "--groups", f"{groups}",
-             "--data", str(directory / "data"), "--leaders", subject.leaders, *subject.flags,
-             *(["--grpc", f"{port + _GRPC_PORTS}"] if subject.grpc else []),
-             *(["--etcd", f"{port + _ETCD_PORTS}"] if subject.etcd else [])],
-            directory / "dev.log", stdout=subprocess.PIPE, process_group=0,
+            [
+                *COMMAND,
+                "dev",
+                "--nodes",
+                f"{nodes}",
+                "--port",
+                f"{port}",
+                "--groups",
+                f"{groups}",
+                "--data",
+                str(directory / "data"),
+                "--leaders",
+                subject.leaders,
+                *subject.flags,
+                *(["--grpc", f"{port + _GRPC_PORTS}"] if subject.grpc else []),
+                *(["--etcd", f"{port + _ETCD_PORTS}"] if subject.etcd else []),
+            ],
+            directory / "dev.log",
+            stdout=subprocess.PIPE,
+            process_group=0,
             env={**environment(), "QUORATE_LOSE_PERCENT": f"{subject.lost_percent}"},
         )
         self._reader.start()
@@ -260,15 +275,20 @@ _LOSSY: Final = "each node drops 1 % of the messages that its replicas get"
 LOSSY: Final = (
     QuorateSubject("quorate-lossy", "Quorate, 1 % lost", lost_percent=1, note=_LOSSY),
     QuorateSubject(
-        "quorate-nopaxos-lossy", "Quorate on NOPaxos, 1 % lost", flags=_NOPAXOS, lost_percent=1,
-        note=_LOSSY,
+        "quorate-nopaxos-lossy", "Quorate on NOPaxos, 1 % lost", flags=_NOPAXOS, lost_percent=1, note=_LOSSY
     ),
 )
 QUORATE_TLS: Final = QuorateSubject(
-    "quorate-tls", "Quorate, TLS", flags=["--tls"],
+    "quorate-tls",
+    "Quorate, TLS",
+    flags=["--tls"],
     note="TLS 1.3 with certificates on both ends, between the nodes and to the load",
 )
 QUORATE_EMBEDDED: Final = EmbeddedSubject(
-    "quorate-embedded", "Quorate, embedded", workloads=frozenset(loader.CALLS) - {"sessions"}, spreads=False,
-    nodes=1, note="one node in the process that makes the load, whose CPU time includes the node's",
+    "quorate-embedded",
+    "Quorate, embedded",
+    workloads=frozenset(loader.CALLS) - {"sessions"},
+    spreads=False,
+    nodes=1,
+    note="one node in the process that makes the load, whose CPU time includes the node's",
 )

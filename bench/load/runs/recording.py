@@ -82,7 +82,11 @@ class Latencies:
         return len(self.seconds)
 
     def load(
-        self, operations: int, seconds: float, errors: int = 0, cpu_seconds: float | None = None,
+        self,
+        operations: int,
+        seconds: float,
+        errors: int = 0,
+        cpu_seconds: float | None = None,
         extra: Mapping[str, float] | None = None,
     ) -> Load:
         """The result. ``operations`` differs from the number of latencies where one call does several. Raises
@@ -96,9 +100,18 @@ class Latencies:
             histogram.record_value(min(max(latency_us, 1), LATENCY_US_MAX), calls)
         p50, p90, p99, p999 = (histogram.get_value_at_percentile(at) / 1e3 for at in (50, 90, 99, 99.9))
         return Load(
-            operations=operations, seconds=seconds, errors=errors, latencies=histogram.encode().decode(),
-            p50_ms=p50, p90_ms=p90, p99_ms=p99, p999_ms=p999, longest_ms=max(self.seconds) * 1e3,
-            cpu_seconds=cpu_seconds, peak_mb=peak_mb(), extra=dict(extra or {}),
+            operations=operations,
+            seconds=seconds,
+            errors=errors,
+            latencies=histogram.encode().decode(),
+            p50_ms=p50,
+            p90_ms=p90,
+            p99_ms=p99,
+            p999_ms=p999,
+            longest_ms=max(self.seconds) * 1e3,
+            cpu_seconds=cpu_seconds,
+            peak_mb=peak_mb(),
+            extra=dict(extra or {}),
         )
 
 
@@ -183,10 +196,28 @@ class LoaderArguments:
         """The command line for ``python -m module``."""
         shape = self.shape
         found = [
-            sys.executable, "-P", "-m", module, "--target", self.target, "--workload", shape.workload,
-            "--callers", f"{shape.callers}", "--groups", f"{shape.groups}", "--nodes", f"{shape.nodes}",
-            "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
-            "--seconds", f"{self.seconds}", "--warm-up", f"{self.warm_up}",
+            sys.executable,
+            "-P",
+            "-m",
+            module,
+            "--target",
+            self.target,
+            "--workload",
+            shape.workload,
+            "--callers",
+            f"{shape.callers}",
+            "--groups",
+            f"{shape.groups}",
+            "--nodes",
+            f"{shape.nodes}",
+            "--value-bytes",
+            f"{shape.value_bytes}",
+            "--keys",
+            f"{shape.keys}",
+            "--seconds",
+            f"{self.seconds}",
+            "--warm-up",
+            f"{self.warm_up}",
         ]
         if shape.clients > 1:
             found += ["--clients", f"{shape.clients}"]
@@ -200,8 +231,13 @@ class LoaderArguments:
 
     @classmethod
     def parse(
-        cls, module: str, description: str, workloads: Iterable[str], arguments: Sequence[str] | None = None,
-        *, spreads: bool = False,
+        cls,
+        module: str,
+        description: str,
+        workloads: Iterable[str],
+        arguments: Sequence[str] | None = None,
+        *,
+        spreads: bool = False,
     ) -> LoaderArguments:
         """Reads the command line of ``python -m module``. Exits if it is wrong. ``spreads``: whether the load
         can spread its callers over several clients."""
@@ -244,12 +280,22 @@ class LoaderArguments:
             if number is not None and number <= 0:
                 parser.error(f"--{name.replace('_', '-')} {number}: expected a number above 0")
         shape = Shape(
-            workload=given.workload, callers=callers, groups=given.groups, nodes=given.nodes,
-            value_bytes=given.value_bytes, keys=given.keys, rate=given.rate, clients=clients,
+            workload=given.workload,
+            callers=callers,
+            groups=given.groups,
+            nodes=given.nodes,
+            value_bytes=given.value_bytes,
+            keys=given.keys,
+            rate=given.rate,
+            clients=clients,
         )
         return cls(
-            target=given.target, shape=shape, seconds=given.seconds, warm_up=max(given.warm_up, 0.0),
-            pids=given.pids, health=tuple(filter(None, given.health.split(","))),
+            target=given.target,
+            shape=shape,
+            seconds=given.seconds,
+            warm_up=max(given.warm_up, 0.0),
+            pids=given.pids,
+            health=tuple(filter(None, given.health.split(","))),
         )
 
 

@@ -23,7 +23,10 @@ from quorate.bench.load.runs.workloads import HOLDING
 
 def _on_loop(loop: str) -> Subject:
     return QuorateSubject(
-        f"quorate-{loop}", f"Quorate, client on {loop}", workloads=frozenset(CALLS), needs=loop,
+        f"quorate-{loop}",
+        f"Quorate, client on {loop}",
+        workloads=frozenset(CALLS),
+        needs=loop,
         load_flags=["--loop", loop],
     )
 
@@ -33,18 +36,29 @@ _OWN: Final[tuple[Subject, ...]] = (
     QUORATE,
     QUORATE_TLS,
     QuorateSubject(
-        "quorate-metrics", "Quorate, metrics read", reads_metrics=True,
+        "quorate-metrics",
+        "Quorate, metrics read",
+        reads_metrics=True,
         note="the metrics of the first node are read each second",
     ),
-    _on_loop("asyncio"), _on_loop("uvloop"), QUORATE_ETCD, _ONE, QUORATE_EMBEDDED,
+    _on_loop("asyncio"),
+    _on_loop("uvloop"),
+    QUORATE_ETCD,
+    _ONE,
+    QUORATE_EMBEDDED,
     QuorateSubject(
-        "quorate-together", "Quorate, one node leads", leaders="together",
+        "quorate-together",
+        "Quorate, one node leads",
+        leaders="together",
         note="as `quorate dev` runs by default",
     ),
     QUORATE_NOPAXOS,
     *LOSSY,
     QuorateSubject(
-        "quorate-bare", "Quorate, bare sessions", workloads=HOLDING, load_flags=["--system", "quorate-bare"],
+        "quorate-bare",
+        "Quorate, bare sessions",
+        workloads=HOLDING,
+        load_flags=["--system", "quorate-bare"],
         note="the sessions of the Python client, without its event loop",
     ),
 )

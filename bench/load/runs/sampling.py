@@ -183,5 +183,6 @@ class Meter:
         return Cost(
             cpu_seconds=sum(now.cpu_seconds - self._first[pid].cpu_seconds for pid, now in last.items()),
             resident_mb=[round(resident_mb(pid), 1) for pid in pids if pid != self._parent],
-            written_bytes=written, syncs=None if self._count is None else self._count() - self._syncs,
+            written_bytes=written,
+            syncs=None if self._count is None else self._count() - self._syncs,
         )

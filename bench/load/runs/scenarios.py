@@ -111,14 +111,26 @@ async def _watch_request(client: Client) -> WatchRequest:
     shard_map = await client.shard_map()
     slot = slot_of_name(shard_map.salt, "", FANOUT)
     return WatchRequest(
-        watch=1, group=shard_map.group(slot), slot=slot, epoch=shard_map.epoch(slot), primitive_slot=slot,
-        primitive_revision=created, partition=0, type=Map.TYPE, after=FROM_NOW, flags=0, filter=b"",
+        watch=1,
+        group=shard_map.group(slot),
+        slot=slot,
+        epoch=shard_map.epoch(slot),
+        primitive_slot=slot,
+        primitive_revision=created,
+        partition=0,
+        type=Map.TYPE,
+        after=FROM_NOW,
+        flags=0,
+        filter=b"",
         credit=_CREDIT_BYTES,
     )
 
 
 async def _watch(
-    address: str, request: WatchRequest, receive: Callable[[int], None], *,
+    address: str,
+    request: WatchRequest,
+    receive: Callable[[int], None],
+    *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """A connection with one watch, which only counts events: a real client would cost more than the nodes
@@ -168,7 +180,8 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
     async with connect(arguments.target) as client:
         entries = client.map(RECOVERY, pinned=True)
         system = recovery.System(
-            put=lambda number: entries.put(number, value), leader=partial(_leader, client, addresses),
+            put=lambda number: entries.put(number, value),
+            leader=partial(_leader, client, addresses),
             serves=lambda number: _is_ready(health[number]) if health else serves(addresses[number]),
             failures=(QuorateError,),
         )

@@ -68,7 +68,8 @@ WORKLOADS: Final[dict[str, Workload]] = {
     "read": Workload(title="get an entry of a map, linearizably", unit="reads", has_values=True),
     "read-sequential": Workload(
         title="get an entry of a map from any replica, but never older than what the caller has seen",
-        unit="reads", has_values=True,
+        unit="reads",
+        has_values=True,
     ),
     "mixed": Workload(title="a linearizable read, or once in ten times a write", has_values=True),
     "counter": Workload(title="increment a counter that all callers share", unit="increments"),
@@ -76,104 +77,140 @@ WORKLOADS: Final[dict[str, Workload]] = {
         title="increment the number of a random one of the existing keys of a counter map", unit="increments"
     ),
     "multimap": Workload(
-        title="put a value to a random one of the existing keys of a multimap, and remove it", unit="pairs",
+        title="put a value to a random one of the existing keys of a multimap, and remove it",
+        unit="pairs",
         has_values=True,
     ),
-    "lock": Workload(
-        title="acquire and release the caller's own lock", unit="pairs", callers=(1, 16),
-    ),
+    "lock": Workload(title="acquire and release the caller's own lock", unit="pairs", callers=(1, 16)),
     "lock-contended": Workload(
-        title="acquire and release a lock for which 16 callers contend", unit="pairs",
-        callers=(16,), fixed_callers=True, at_rate=False,
+        title="acquire and release a lock for which 16 callers contend",
+        unit="pairs",
+        callers=(16,),
+        fixed_callers=True,
+        at_rate=False,
     ),
     "semaphore": Workload(
-        title="take and release one of eight permits that all callers share", unit="pairs", callers=(1, 16),
+        title="take and release one of eight permits that all callers share", unit="pairs", callers=(1, 16)
     ),
     "read-write-lock": Workload(
         title="acquire and release a lock that all callers share, for reading, or once in ten times for"
         " writing",
-        unit="pairs", callers=(1, 16),
+        unit="pairs",
+        callers=(1, 16),
     ),
     "latch": Workload(
-        title="reset the caller's own latch, wait for it, and count it down", unit="turns", callers=(1, 16),
+        title="reset the caller's own latch, wait for it, and count it down", unit="turns", callers=(1, 16)
     ),
     "barrier": Workload(
-        title="two parties of the caller's own barrier wait for each other", unit="pairs", callers=(1, 16),
+        title="two parties of the caller's own barrier wait for each other", unit="pairs", callers=(1, 16)
     ),
     "id-generator": Workload(
-        title="the next id of a generator, from the caller's own blocks of 1,000", unit="ids",
+        title="the next id of a generator, from the caller's own blocks of 1,000", unit="ids"
     ),
     "group": Workload(
-        title="send a message to a member of a group, which receives and acknowledges it", unit="messages",
-        callers=(1, 16), has_values=True,
+        title="send a message to a member of a group, which receives and acknowledges it",
+        unit="messages",
+        callers=(1, 16),
+        has_values=True,
     ),
     "election": Workload(
         title="leadership passes between two campaigners, from the call to resign until the other one knows"
-        " that it leads", unit="hand-overs", callers=(2,), fixed_callers=True,
-        at_rate=False, spreads=False,
+        " that it leads",
+        unit="hand-overs",
+        callers=(2,),
+        fixed_callers=True,
+        at_rate=False,
+        spreads=False,
     ),
     "queue": Workload(
-        title="offer an element to a queue that all callers share, and take one", unit="pairs",
-        callers=(1, 16), has_values=True,
+        title="offer an element to a queue that all callers share, and take one",
+        unit="pairs",
+        callers=(1, 16),
+        has_values=True,
     ),
     "work-queue": Workload(
-        title="submit a task to a work queue in which 10,000 wait, take one, and complete it", unit="tasks",
-        callers=(1, 16), has_values=True,
+        title="submit a task to a work queue in which 10,000 wait, take one, and complete it",
+        unit="tasks",
+        callers=(1, 16),
+        has_values=True,
     ),
     "sorted-map": Workload(
-        title="append an entry to a sorted map that all callers share, and pop the first", unit="pairs",
+        title="append an entry to a sorted map that all callers share, and pop the first",
+        unit="pairs",
         has_values=True,
     ),
     "sorted-set": Workload(
-        title="find the element after a random one in a sorted set, linearizably", unit="reads",
+        title="find the element after a random one in a sorted set, linearizably", unit="reads"
     ),
-    "log": Workload(
-        title="append an entry to a log that all callers share", unit="entries", has_values=True,
-    ),
-    "tree": Workload(
-        title="create a node below 49 others and remove it", unit="pairs", has_values=True,
-    ),
+    "log": Workload(title="append an entry to a log that all callers share", unit="entries", has_values=True),
+    "tree": Workload(title="create a node below 49 others and remove it", unit="pairs", has_values=True),
     "kv": Workload(
         title="set two random ones of the existing entries of a key space in a transaction that checks a"
         " third one",
-        unit="transactions", has_values=True,
+        unit="transactions",
+        has_values=True,
     ),
     "transaction": Workload(
         title="put an entry of a map, add to a counter and append to a log, at once; callers share 16 keys"
         " under which these are co-located",
-        unit="transactions", has_values=True,
+        unit="transactions",
+        has_values=True,
     ),
     "fanout": Workload(
         title="an event reaches one of 1,000 watchers, each with its own connection; callers are writers, and"
         " a latency is that of a put until the last watcher has its event",
-        unit="events", callers=(1,), at_rate=False, spreads=False, has_values=True,
+        unit="events",
+        callers=(1,),
+        at_rate=False,
+        spreads=False,
+        has_values=True,
     ),
     "sessions": Workload(
-        title="connect a client, read once and close", unit="sessions", callers=(1, 16), spreads=False,
+        title="connect a client, read once and close", unit="sessions", callers=(1, 16), spreads=False
     ),
     "recovery": Workload(
         title="put an entry, while the leading node is killed and restarted; gap_s is the longest time"
         " without an acknowledged write, serving_s the time from the start of the new process until it"
         " serves",
-        unit="writes", callers=(1,), fixed_callers=True, at_rate=False, spreads=False, has_values=True,
+        unit="writes",
+        callers=(1,),
+        fixed_callers=True,
+        at_rate=False,
+        spreads=False,
+        has_values=True,
         ends_servers=True,
     ),
     "hold": Workload(
         title=f"{_HOLD}; servers_cores is the CPU use of all servers, per_client_bytes the growth of their"
         " memory for each client",
-        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True,
+        unit="seconds",
+        callers=_HOLDERS,
+        at_rate=False,
+        holds=True,
     ),
     "hold-kill": Workload(
         title=f"{_HOLD}; then the leading node is killed and restarted; {_SERVED}",
-        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True, ends_servers=True,
+        unit="seconds",
+        callers=_HOLDERS,
+        at_rate=False,
+        holds=True,
+        ends_servers=True,
     ),
     "hold-restart": Workload(
         title=f"{_HOLD}; then each node in turn is stopped and restarted; {_SERVED}",
-        unit="seconds", callers=_HOLDERS, at_rate=False, holds=True, ends_servers=True,
+        unit="seconds",
+        callers=_HOLDERS,
+        at_rate=False,
+        holds=True,
+        ends_servers=True,
     ),
     "values": Workload(
-        title=_WRITE + " and values of 16 bytes to 64 KiB", unit="writes", callers=(64,), has_values=True,
-        value_bytes=(16, 128, 1024, 4096, 16384, 65536), load="write",
+        title=_WRITE + " and values of 16 bytes to 64 KiB",
+        unit="writes",
+        callers=(64,),
+        has_values=True,
+        value_bytes=(16, 128, 1024, 4096, 16384, 65536),
+        load="write",
     ),
 }
 """By name. Results of a workload with ``load`` are kept under that name."""

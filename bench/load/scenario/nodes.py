@@ -126,8 +126,13 @@ class Nodes(Cluster):
 
 @contextmanager
 def nodes(
-    port: int | None, groups: int, count: int = len(NAMES), parent: Path | None = None,
-    leaders: Leaders = "spread", memory_bytes: int | None = None, flags: Sequence[str] = (),
+    port: int | None,
+    groups: int,
+    count: int = len(NAMES),
+    parent: Path | None = None,
+    leaders: Leaders = "spread",
+    memory_bytes: int | None = None,
+    flags: Sequence[str] = (),
 ) -> Iterator[Nodes]:
     """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
     with a_directory(parent) as data:

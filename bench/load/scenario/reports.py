@@ -65,14 +65,20 @@ def _new_file(text: str) -> Path:
 def heading(name: str, data: Path | None) -> dict[str, Any]:
     """The fields with which the results of the program ``name`` begin: when, what, where and how."""
     return {
-        "began": datetime.now(UTC).isoformat(timespec="seconds"), "product": product(),
+        "began": datetime.now(UTC).isoformat(timespec="seconds"),
+        "product": product(),
         "machine": describe(data or Path(gettempdir())),
         "command": shlex.join(["python", "-m", f"quorate.bench.{name}", *sys.argv[1:]]),
     }
 
 
 def publish(
-    title: str, about: str, sections: Sequence[Section], measured: Measured, *, json: Path | None,
+    title: str,
+    about: str,
+    sections: Sequence[Section],
+    measured: Measured,
+    *,
+    json: Path | None,
     report: Path | None,
 ) -> None:
     """Prints the sections, and then writes the files that were asked for. Raises OSError."""
@@ -105,8 +111,10 @@ def page(title: str, about: str, sections: Sequence[Section], measured: Measured
     """The sections as one HTML page."""
     links = " · ".join(f'<a href="#{escape(one.name)}">{escape(one.title)}</a>' for one in sections)
     parts = [
-        f"<h1>{escape(title)}</h1><p>{escape(about)}</p><nav>{links}</nav>", *map(_section, sections),
-        "<h2>Host and command</h2>", origin(measured),
+        f"<h1>{escape(title)}</h1><p>{escape(about)}</p><nav>{links}</nav>",
+        *map(_section, sections),
+        "<h2>Host and command</h2>",
+        origin(measured),
     ]
     return document(title, STYLE, "\n".join(parts))
 

@@ -37,7 +37,13 @@ def make_app(url: str, times: Path) -> Any:
 
 
 if __name__ == "__main__":
-    make_app(sys.argv[1], Path(sys.argv[2])).worker_main([
-        "--quiet", "worker", f"--concurrency={CONCURRENCY}", "--without-mingle", "--without-gossip",
-        "--without-heartbeat",
-    ])
+    make_app(sys.argv[1], Path(sys.argv[2])).worker_main(
+        [
+            "--quiet",
+            "worker",
+            f"--concurrency={CONCURRENCY}",
+            "--without-mingle",
+            "--without-gossip",
+            "--without-heartbeat",
+        ]
+    )

@@ -74,10 +74,15 @@ def rabbitmq(directory: Path) -> Iterator[str]:
     cookie.touch(0o600)
     cookie.write_text(secrets.token_hex())
     common = {
-        **os.environ, "HOME": str(directory), "ERL_EPMD_ADDRESS": "127.0.0.1",
-        "ERL_EPMD_PORT": str(epmd_port), "RABBITMQ_LOGS": "-",
-        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": _ERLANG_FLAGS, "RABBITMQ_CTL_ERL_ARGS": _ERLANG_FLAGS,
-        "RABBITMQ_MNESIA_BASE": str(directory), "RABBITMQ_LOG_BASE": str(directory),
+        **os.environ,
+        "HOME": str(directory),
+        "ERL_EPMD_ADDRESS": "127.0.0.1",
+        "ERL_EPMD_PORT": str(epmd_port),
+        "RABBITMQ_LOGS": "-",
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": _ERLANG_FLAGS,
+        "RABBITMQ_CTL_ERL_ARGS": _ERLANG_FLAGS,
+        "RABBITMQ_MNESIA_BASE": str(directory),
+        "RABBITMQ_LOG_BASE": str(directory),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
     }
     mapper, servers = Servers(directory), Servers(directory)
@@ -88,7 +93,8 @@ def rabbitmq(directory: Path) -> Iterator[str]:
             settings = directory / f"{name}.conf"
             settings.write_text("\n".join([f"listeners.tcp.1 = 127.0.0.1:{port}", *members, ""]))
             own = {
-                "RABBITMQ_NODENAME": name, "RABBITMQ_DIST_PORT": str(peer_port),
+                "RABBITMQ_NODENAME": name,
+                "RABBITMQ_DIST_PORT": str(peer_port),
                 "RABBITMQ_CONFIG_FILE": str(settings),
             }
             servers.start(name, [server], {**common, **own})
@@ -101,5 +107,7 @@ def rabbitmq(directory: Path) -> Iterator[str]:
 
 
 BROKERS: Final[dict[str, Callable[[Path], AbstractContextManager[str]]]] = {
-    "quorate": quorate, "redis": redis, "rabbitmq": rabbitmq,
+    "quorate": quorate,
+    "redis": redis,
+    "rabbitmq": rabbitmq,
 }

@@ -63,8 +63,14 @@ class Cancellations:
     ends the client's session, that happens at random moments, too."""
 
     def __init__(
-        self, client: Openers, other: Openers, count: int, dice: random.Random, name: str,
-        loop: str = LOOPS[0], lose: Callable[[], None] | None = None,
+        self,
+        client: Openers,
+        other: Openers,
+        count: int,
+        dice: random.Random,
+        name: str,
+        loop: str = LOOPS[0],
+        lose: Callable[[], None] | None = None,
     ) -> None:
         self._other: Final = other
         self._count: Final = count

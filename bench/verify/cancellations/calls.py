@@ -78,9 +78,7 @@ class Target:
 class Guard(Target):
     """Something that is held in turns."""
 
-    def __init__(
-        self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call
-    ) -> None:
+    def __init__(self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call) -> None:
         super().__init__(stage)
         self.calls = calls
         self._busy: Final = busy
@@ -127,15 +125,27 @@ def guards(stage: Stage) -> list[Target]:
     }
     return [
         Guard(stage, calls, other.lock(name), several.try_acquire),
-        Guard(stage, {"acquire again": work_twice}, other.lock(name + " again"),
-              other.lock(name + " again").try_acquire),
+        Guard(
+            stage,
+            {"acquire again": work_twice},
+            other.lock(name + " again"),
+            other.lock(name + " again").try_acquire,
+        ),
         guard("acquire with a delay", lambda opener: opener.lock(name + " late", delay=BUSY_SECONDS)),
         guard("lock a key", lambda opener: opener.map(name + " map").lock("key")),
         guard("lock a sorted key", lambda opener: opener.sorted_map(name + " keys").lock("key")),
-        Guard(stage, {"take permits": partial(permits.acquire, 2)}, other_permits,
-              partial(other_permits.try_acquire, PERMITS)),
-        Guard(stage, {"read": prices.read().acquire, "write": prices.write().acquire}, other_prices.write(),
-              other_prices.write().try_acquire),
+        Guard(
+            stage,
+            {"take permits": partial(permits.acquire, 2)},
+            other_permits,
+            partial(other_permits.try_acquire, PERMITS),
+        ),
+        Guard(
+            stage,
+            {"read": prices.read().acquire, "write": prices.write().acquire},
+            other_prices.write(),
+            other_prices.write().try_acquire,
+        ),
     ]
 
 
@@ -195,7 +205,9 @@ class Tasks(Target):
         super().__init__(stage)
         mine = stage.client.work_queue(stage.name + " work")
         self.calls = {
-            "take a task": mine.take, "next task": self._next, "try to take a task": mine.try_take,
+            "take a task": mine.take,
+            "next task": self._next,
+            "try to take a task": mine.try_take,
             "take tasks": partial(mine.take_many, TASKS - 1),
         }
         self._work: Final = mine.work(TASKS)

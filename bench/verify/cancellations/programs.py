@@ -293,7 +293,9 @@ class Asyncio(Loops):
 
 
 PROGRAMS: Final[dict[str, type[Threads | Trio | Asyncio]]] = {
-    "threads": Threads, "trio": Trio, "asyncio": Asyncio
+    "threads": Threads,
+    "trio": Trio,
+    "asyncio": Asyncio,
 }
 
 

@@ -51,9 +51,9 @@ class Supply:
         self._submitted = 0
         self._messages: list[Future[Any]] = []
         self._errors: list[BaseException] = []
-        self._threads: Final = [threading.Thread(target=self._work, args=(step,)) for step in (
-            self._supply, self._move
-        )]
+        self._threads: Final = [
+            threading.Thread(target=self._work, args=(step,)) for step in (self._supply, self._move)
+        ]
 
     def __enter__(self) -> Supply:
         client, name = self._client, self.name

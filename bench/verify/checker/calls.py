@@ -17,13 +17,34 @@ class Call:
     """One call of a process: from its line ``invoke`` to the line that ended it."""
 
     __slots__ = (
-        "args", "end_line", "end_us", "error", "extra", "kind", "line", "name", "op", "outcome", "position",
-        "process", "read", "result", "start_us",
+        "args",
+        "end_line",
+        "end_us",
+        "error",
+        "extra",
+        "kind",
+        "line",
+        "name",
+        "op",
+        "outcome",
+        "position",
+        "process",
+        "read",
+        "result",
+        "start_us",
     )
 
     def __init__(
-        self, process: str, start_us: int, kind: str, name: str, op: str, args: list[Any],
-        read: str = READS[0], extra: Mapping[str, Any] | None = None, line: int = 0,
+        self,
+        process: str,
+        start_us: int,
+        kind: str,
+        name: str,
+        op: str,
+        args: list[Any],
+        read: str = READS[0],
+        extra: Mapping[str, Any] | None = None,
+        line: int = 0,
     ) -> None:
         self.process: Final = process
         self.start_us: Final = start_us

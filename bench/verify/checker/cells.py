@@ -171,7 +171,11 @@ def put(call: Call, value: Any) -> Effect:
 
 
 def _conditional(
-    call: Call, condition: Step, step: Step, gives: str, wants: frozenset[Any] | None,
+    call: Call,
+    condition: Step,
+    step: Step,
+    gives: str,
+    wants: frozenset[Any] | None,
     otherwise: Step | None = None,
 ) -> Effect:
     """A conditional change that returns whether it was made. ``otherwise``: the step if it was not."""

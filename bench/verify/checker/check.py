@@ -77,7 +77,10 @@ class Verdict:
 
 
 def check(
-    history: History, *, seconds: float = SECONDS, memory_mb: float = MEMORY_MB,
+    history: History,
+    *,
+    seconds: float = SECONDS,
+    memory_mb: float = MEMORY_MB,
     progress: Callable[[int, int], object] = lambda done, of: None,
 ) -> Verdict:
     """Judges a history. ``seconds`` limits all searches together, ``memory_mb`` each of them. ``progress`` is
@@ -131,7 +134,12 @@ def _judge(part: Part, until: float, memory_mb: float) -> Judgement:
     known = {call.line: call for call in part.calls}
     order = [known[move.call.line] for move in found.order]
     judged = Judgement(
-        "linearizable", part.title, VALID, len(part.calls), order=order, seconds=monotonic() - begun,
+        "linearizable",
+        part.title,
+        VALID,
+        len(part.calls),
+        order=order,
+        seconds=monotonic() - begun,
         configurations=found.configurations,
     )
     if found.undecided is not None:
@@ -142,7 +150,11 @@ def _judge(part: Part, until: float, memory_mb: float) -> Judgement:
         return judged
     reason = f"{blocked!r} fits nowhere: {_behind(order)}, the {part.kind} is {part.model.show(found.state)}"
     return replace(
-        judged, outcome=VIOLATION, reason=reason, blocked=blocked, window=_window(part, order, blocked),
+        judged,
+        outcome=VIOLATION,
+        reason=reason,
+        blocked=blocked,
+        window=_window(part, order, blocked),
         states=trail(part, [move.call for move in found.order]),
     )
 
@@ -167,11 +179,20 @@ def _window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
 
     want(changes[-2:])
     want([call for call in part.calls if call.args and blocked.result in call.args and call.line < end][-3:])
-    want([call for call in part.calls if call is not blocked and call.result == blocked.result
-          and call.result is not None and call.line < end][-3:])
+    want(
+        [
+            call
+            for call in part.calls
+            if call is not blocked
+            and call.result == blocked.result
+            and call.result is not None
+            and call.line < end
+        ][-3:]
+    )
     want(order[-6:])
     overlapping = [
-        call for call in part.calls
+        call
+        for call in part.calls
         if call.line < end and (call.is_unknown or (call.end_line or end) > blocked.line)
     ]
     want(overlapping[-12:])

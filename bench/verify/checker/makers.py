@@ -37,7 +37,9 @@ class _Bound(NamedTuple):
 
 
 def conflict(
-    events: Sequence[Event], known: Mapping[int, int], placed: Mapping[tuple[int, str], Change],
+    events: Sequence[Event],
+    known: Mapping[int, int],
+    placed: Mapping[tuple[int, str], Change],
     unplaced: Mapping[str, Sequence[Change]],
 ) -> Conflict | None:
     """The conflict among the events of one partition, or None.
@@ -72,8 +74,9 @@ def conflict(
         if not any(one.value == ANY for one in of_key):
             left = _left_over(alike, [one.call for one in of_key if one.may_be(value)], lows, highs)
             if left is not None:
-                return Conflict(f"got {left}, but all calls that can have written it caused other events",
-                                [left.call])
+                return Conflict(
+                    f"got {left}, but all calls that can have written it caused other events", [left.call]
+                )
     return None
 
 
@@ -93,7 +96,9 @@ def _bound(
 
 
 def _narrowed(
-    events: Sequence[Event], known: Mapping[int, int], begins: Mapping[int, _Bound],
+    events: Sequence[Event],
+    known: Mapping[int, int],
+    begins: Mapping[int, _Bound],
     ends: Mapping[int, _Bound],
 ) -> tuple[dict[int, _Bound], dict[int, _Bound]]:
     """The lines between which each event happened, given the order of events."""

@@ -142,7 +142,9 @@ def frozen_list(call: Call, values: Any, what: str = "its result") -> tuple[str,
 def looks(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
     """The effect of a query whose result is true of the state."""
     return Effect(
-        lambda state: (state,) if is_true(state) else (), None, wanting(*wants) if wants else None,
+        lambda state: (state,) if is_true(state) else (),
+        None,
+        wanting(*wants) if wants else None,
         changes=False,
     )
 

@@ -28,12 +28,21 @@ Entries = tuple[tuple[bytes, str, str], ...]
 """(encoded key, frozen key, frozen value) of all entries, in order."""
 
 QUERIES: Final = {
-    "first": Shape(0, 0, True), "last": Shape(0, 0, True), "floor": Shape(1, 1, True),
-    "ceiling": Shape(1, 1, True), "lower": Shape(1, 1, True), "higher": Shape(1, 1, True),
-    "contains": Shape(1, 1, True), "size": Shape(0, 0, True), "listed": Shape(0, 0, True),
+    "first": Shape(0, 0, True),
+    "last": Shape(0, 0, True),
+    "floor": Shape(1, 1, True),
+    "ceiling": Shape(1, 1, True),
+    "lower": Shape(1, 1, True),
+    "higher": Shape(1, 1, True),
+    "contains": Shape(1, 1, True),
+    "size": Shape(0, 0, True),
+    "listed": Shape(0, 0, True),
 }
 CHANGES: Final = {
-    "pop_first": Shape(0, 0), "pop_last": Shape(0, 0), "remove": Shape(1, 1), "clear": Shape(0, 0),
+    "pop_first": Shape(0, 0),
+    "pop_last": Shape(0, 0),
+    "remove": Shape(1, 1),
+    "clear": Shape(0, 0),
 }
 
 
@@ -122,7 +131,9 @@ class OrderModel(Model):
         def agrees(state: State) -> bool:
             entries: Entries = state[0]
             at = {
-                "first": 0, "last": len(entries) - 1, "floor": bisect_right(entries, key, key=_first) - 1,
+                "first": 0,
+                "last": len(entries) - 1,
+                "floor": bisect_right(entries, key, key=_first) - 1,
                 "ceiling": bisect_left(entries, key, key=_first),
                 "lower": bisect_left(entries, key, key=_first) - 1,
                 "higher": bisect_right(entries, key, key=_first),

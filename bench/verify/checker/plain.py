@@ -63,7 +63,10 @@ def by_key(call: Call, values: Any) -> dict[str, Any]:
 
 
 MAP_OPERATIONS: Final = {
-    "add_once": Shape(2, 2), "set_ttl": Shape(2, 2), "ttl": Shape(1, 1, True), "put_many": Shape(1, 1),
+    "add_once": Shape(2, 2),
+    "set_ttl": Shape(2, 2),
+    "ttl": Shape(1, 1, True),
+    "put_many": Shape(1, 1),
     "get_many": Shape(1, 1, True),
 }
 """Operations of maps and sorted maps that only :func:`execute_on_map` knows."""

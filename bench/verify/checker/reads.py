@@ -271,7 +271,10 @@ class _Acknowledged:
 
 
 def _wrong(
-    read: Call, found: list[_Change], session: _Floor | None, acknowledged: _Acknowledged,
+    read: Call,
+    found: list[_Change],
+    session: _Floor | None,
+    acknowledged: _Acknowledged,
     by_value: dict[str | None, list[_Change]],
 ) -> tuple[str, list[Call]]:
     """The violation of a read, and the calls that show it."""

@@ -61,8 +61,15 @@ class Recorder:
         self._line({"format": FORMAT, "version": VERSION, **metadata})
 
     def invoke(
-        self, process: str, kind: str, name: str, op: str, args: Iterable[Any] = (), *,
-        read: str | None = None, **extra: Any,
+        self,
+        process: str,
+        kind: str,
+        name: str,
+        op: str,
+        args: Iterable[Any] = (),
+        *,
+        read: str | None = None,
+        **extra: Any,
     ) -> None:
         """Records that a process begins a call."""
         given = list(args)

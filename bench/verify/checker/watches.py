@@ -248,9 +248,7 @@ class _Facts:
         partition, revision, key = gap
         later = next((one.call for one in watch.events if one.revision > revision), watch.opened)
         where = f"{key} at revision {revision}" if key != "null" else f"revision {revision}"
-        raise _Violation(
-            f"missed {where}, but got revision {watch.reached[partition]}", later, missing[gap]
-        )
+        raise _Violation(f"missed {where}, but got revision {watch.reached[partition]}", later, missing[gap])
 
 
 def _only_partition(watches: Sequence[_Watch]) -> int | None:

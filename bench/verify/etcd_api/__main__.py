@@ -45,7 +45,11 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, help="the seed of the first run")
     parser.add_argument("--requests", type=int, default=400, help="how many random requests in each run")
     parser.add_argument(
-        "--only", nargs="+", choices=(*_PARTS, *TRIALS), default=_PARTS, metavar="NAME",
+        "--only",
+        nargs="+",
+        choices=(*_PARTS, *TRIALS),
+        default=_PARTS,
+        metavar="NAME",
         help=f"only these parts ({', '.join(_PARTS)}) or trials ({', '.join(TRIALS)})",
     )
     parser.add_argument(

@@ -89,7 +89,8 @@ def _transactions() -> Iterator[Request]:
     for compare in (
         {"key": _ABSENT, "target": 3, "value": b""},
         {"key": _ABSENT, "target": 3, "result": 3, "value": b"x"},
-        {"key": _ABSENT, "target": 0}, {"key": b"a", "target": 3, "result": 1, "value": b"0"},
+        {"key": _ABSENT, "target": 0},
+        {"key": b"a", "target": 3, "result": 1, "value": b"0"},
         {"key": b"a", "target": 3, "result": 2, "value": b"2"},
         {"key": b"a", "range_end": b"c", "target": 2, "result": 1, "mod_revision": 1},
         {"key": b"x", "range_end": b"y", "target": 2, "result": 1, "mod_revision": 1},

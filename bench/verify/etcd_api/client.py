@@ -84,11 +84,19 @@ class EtcdConnection:
     def begin(self, path: str, metadata: Mapping[str, str] | None = None) -> Stream:
         """Begins a call."""
         stream = self._http.get_next_available_stream_id()
-        self._http.send_headers(stream, [
-            (":method", "POST"), (":scheme", "http"), (":path", path), (":authority", self._authority),
-            ("content-type", "application/grpc"), ("te", "trailers"),
-            *([("token", self._token)] if self._token else ()), *(metadata or {}).items(),
-        ])
+        self._http.send_headers(
+            stream,
+            [
+                (":method", "POST"),
+                (":scheme", "http"),
+                (":path", path),
+                (":authority", self._authority),
+                ("content-type", "application/grpc"),
+                ("te", "trailers"),
+                *([("token", self._token)] if self._token else ()),
+                *(metadata or {}).items(),
+            ],
+        )
         begun = self._streams[stream] = Stream(self, stream)
         return begun
 

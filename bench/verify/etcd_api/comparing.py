@@ -36,9 +36,7 @@ class Difference(NamedTuple):
 def plain(message: Any) -> Any:
     """An answer without the fields that have no defined value."""
     if isinstance(message, dict):
-        return {
-            name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value
-        }
+        return {name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value}
     return [plain(one) for one in message] if isinstance(message, list) else message
 
 

@@ -176,7 +176,14 @@ def compactions_beside_watches(scene: Scene) -> Observations:
 
 
 TRIALS: Final = (
-    watches_of_one_stream, watches_that_catch_up, watcher_that_pauses, watches_of_other_keys, calls_at_once,
-    large_calls_at_once, renewals_at_once, waiters_of_one_lock, compactions_beside_reads,
+    watches_of_one_stream,
+    watches_that_catch_up,
+    watcher_that_pauses,
+    watches_of_other_keys,
+    calls_at_once,
+    large_calls_at_once,
+    renewals_at_once,
+    waiters_of_one_lock,
+    compactions_beside_reads,
     compactions_beside_watches,
 )

@@ -32,11 +32,15 @@ class Known(NamedTuple):
 KNOWN: Final = (
     Known("a key", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
     Known(
-        "leases with more than 245 keys", "large_lease", "revisions of the removal",
+        "leases with more than 245 keys",
+        "large_lease",
+        "revisions of the removal",
         lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_A_REVISION),
     ),
     Known(
-        "watches that begin with the oldest revision", "watch_from_compaction", "at it",
+        "watches that begin with the oldest revision",
+        "watch_from_compaction",
+        "at it",
         lambda one: one.picked["keys"] > _REMOVED_KEYS_KEPT and any(oldest for oldest, _ in one.got["ends"]),
     ),
     Known("a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True),

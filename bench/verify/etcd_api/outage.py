@@ -82,8 +82,9 @@ def majority_away(scene: Scene, system: System) -> Observations:
                 system.send_signal(address, signal.SIGCONT)
 
     _renew(scene, kept)
-    yield "the abandoned lease expires", scene.eventually(
-        lambda: _renew(scene, kept) and not scene.do("Range", key=scene.key(1)).count
+    yield (
+        "the abandoned lease expires",
+        scene.eventually(lambda: _renew(scene, kept) and not scene.do("Range", key=scene.key(1)).count),
     )
     yield "the renewed lease lives", [ttl for _, ttl in _renew(scene, kept)] == [_TTL_S]
     last = _create(scene, 2)

@@ -31,6 +31,7 @@ def load(path: Path) -> Recording:
     """Reads such a file."""
     seed, exchanges, results = literal_eval(gzip.decompress(path.read_bytes()).decode())
     return Recording(
-        seed, [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
+        seed,
+        [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
         [Result(*result) for result in results],
     )

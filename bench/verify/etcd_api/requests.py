@@ -93,8 +93,12 @@ class Requests:
 
     def _put(self) -> Fields:
         return {
-            "key": self._key(), "value": self._value(), "lease": self._lease(), "prev_kv": self._is(0.4),
-            "ignore_value": self._is(0.08), "ignore_lease": self._is(0.08),
+            "key": self._key(),
+            "value": self._value(),
+            "lease": self._lease(),
+            "prev_kv": self._is(0.4),
+            "ignore_value": self._is(0.08),
+            "ignore_lease": self._is(0.08),
         }
 
     def _value(self) -> bytes:
@@ -109,8 +113,12 @@ class Requests:
     def _range(self) -> Fields:
         random = self._random
         message: Fields = {
-            "key": self._key(), "range_end": self._end(), "limit": random.choice((0, 0, 1, 2, 3, 100)),
-            "serializable": self._is(0.2), "keys_only": self._is(0.2), "count_only": self._is(0.1),
+            "key": self._key(),
+            "range_end": self._end(),
+            "limit": random.choice((0, 0, 1, 2, 3, 100)),
+            "serializable": self._is(0.2),
+            "keys_only": self._is(0.2),
+            "count_only": self._is(0.1),
         }
         if self._is(0.3):
             message["revision"] = self._revision()
@@ -157,7 +165,9 @@ class Requests:
     def watch(self, oldest: int) -> Fields:
         """A watch from a revision that can still be read, or just before."""
         return {
-            "key": self._key(), "range_end": self._end(), "prev_kv": self._is(0.5),
+            "key": self._key(),
+            "range_end": self._end(),
+            "prev_kv": self._is(0.5),
             "start_revision": self._random.randint(max(1, oldest - 2), self.revision),
             "filters": self._random.choice(([], [], [0], [1])),
         }

@@ -23,12 +23,15 @@ STEPS_MAX: Final = 128
 _SERVICES: Final = {
     "KV": ("Range", "Put", "DeleteRange", "Txn", "Compact"),
     "Lease": ("LeaseGrant", "LeaseRevoke", "LeaseTimeToLive", "LeaseLeases", "LeaseKeepAlive"),
-    "Watch": ("Watch",), "Maintenance": ("Status", "Alarm"), "Cluster": ("MemberList",),
+    "Watch": ("Watch",),
+    "Maintenance": ("Status", "Alarm"),
+    "Cluster": ("MemberList",),
     "Auth": ("Authenticate",),
 }
 PATHS: Final = {
     **{name: f"/etcdserverpb.{service}/{name}" for service, names in _SERVICES.items() for name in names},
-    "Lock": "/v3lockpb.Lock/Lock", "Unlock": "/v3lockpb.Lock/Unlock",
+    "Lock": "/v3lockpb.Lock/Lock",
+    "Unlock": "/v3lockpb.Lock/Unlock",
 }
 _FILL_BYTES: Final = 1 << 20
 _SHOWN: Final = 4

@@ -58,9 +58,13 @@ def large_ranges(scene: Scene) -> Observations:
     first = scene.random.randrange(count - 20)
     scene.do("DeleteRange", **scene.keys(first, first + 10))
     options: dict[str, Fields] = {
-        "all": {}, "the past": {"revision": filled}, "count": {"count_only": True},
-        "keys": {"keys_only": True, "serializable": True}, "first": {"limit": 1},
-        "all but one": {"limit": count - 11}, "exactly all": {"limit": count - 10},
+        "all": {},
+        "the past": {"revision": filled},
+        "count": {"count_only": True},
+        "keys": {"keys_only": True, "serializable": True},
+        "first": {"limit": 1},
+        "all but one": {"limit": count - 11},
+        "exactly all": {"limit": count - 10},
         "backwards": {"sort_order": _DESCEND, "limit": count - 20},
         "by value": {"sort_order": _DESCEND, "sort_target": _BY_VALUE, "limit": 7},
         "changed": {"min_mod_revision": filled + 1, "limit": 99},
@@ -98,7 +102,8 @@ def read_then_remove(scene: Scene) -> Observations:
     _fill_for_transaction(scene)
     read, remove = step("range", **scene.all), step("delete_range", **scene.all)
     forms = {
-        "flat": [read, remove, read], "previous": [step("delete_range", **scene.all, prev_kv=True), read],
+        "flat": [read, remove, read],
+        "previous": [step("delete_range", **scene.all, prev_kv=True), read],
         "nested": [step("txn", success=[read]), step("txn", success=[remove, read])],
     }
     steps = forms[scene.pick("form", *forms)]
@@ -114,8 +119,12 @@ def read_change_read(scene: Scene) -> Observations:
     yield "only reading", scene.see("Txn", compare=[exists], success=[read, read])
     yield "checking all", scene.see("Txn", compare=[exists], success=[step("put", key=scene.key(0))])
     steps = [
-        read, step("put", key=scene.key(count - 1), value=b"new"), step("put", key=scene.key(count)), read,
-        step("delete_range", **scene.keys(count // 2, count - 2)), read,
+        read,
+        step("put", key=scene.key(count - 1), value=b"new"),
+        step("put", key=scene.key(count)),
+        read,
+        step("delete_range", **scene.keys(count // 2, count - 2)),
+        read,
         step("range", **scene.all, count_only=True),
         step("range", **scene.all, sort_order=_DESCEND, limit=count // 2),
     ]
@@ -131,9 +140,11 @@ def overlapping_steps(scene: Scene) -> Observations:
     watches.add({**scene.all, "prev_kv": True}, {"key": scene.key(5)}, {"key": scene.key(count // 2)})
     puts = [step("put", key=scene.key(number), value=b"new") for number in (5, count // 2, count)]
     steps = [
-        step("txn", success=puts), step("txn", success=[step("delete_range", key=scene.key(7))]),
+        step("txn", success=puts),
+        step("txn", success=[step("delete_range", key=scene.key(7))]),
         step("txn", success=[step("delete_range", **scene.keys(3, count - 9), prev_kv=True)]),
-        step("range", **scene.all), step("txn", success=[step("delete_range", **scene.all, prev_kv=True)]),
+        step("range", **scene.all),
+        step("txn", success=[step("delete_range", **scene.all, prev_kv=True)]),
     ]
     yield "transaction", scene.see("Txn", success=steps)
     watches.reach(scene.do("Txn", success=puts).header.revision)
@@ -152,8 +163,12 @@ def random_transactions(scene: Scene) -> Observations:
 
     def read() -> Fields:
         options: list[Fields] = [
-            {}, {"keys_only": True}, {"count_only": True}, {"sort_order": _DESCEND},
-            {"revision": random.choice(revisions)}, {"min_mod_revision": random.choice(revisions)},
+            {},
+            {"keys_only": True},
+            {"count_only": True},
+            {"sort_order": _DESCEND},
+            {"revision": random.choice(revisions)},
+            {"min_mod_revision": random.choice(revisions)},
         ]
         return {**some_keys(1), **random.choice(options), "limit": random.choice((0, 0, 1, count // 3))}
 
@@ -271,6 +286,16 @@ def watch_from_compaction(scene: Scene) -> Observations:
 
 
 TRIALS: Final = (
-    large_values, long_keys, large_ranges, read_then_remove, read_change_read, overlapping_steps,
-    random_transactions, many_steps, large_lease, removals_in_a_row, fragments, watch_from_compaction,
+    large_values,
+    long_keys,
+    large_ranges,
+    read_then_remove,
+    read_change_read,
+    overlapping_steps,
+    random_transactions,
+    many_steps,
+    large_lease,
+    removals_in_a_row,
+    fragments,
+    watch_from_compaction,
 )

@@ -73,7 +73,8 @@ class Watches(_Stream):
             "events": digest([digest(watch.events) for watch in watches]),
             "count": sum(len(watch.events) for watch in watches),
             "ends": digest([watch.end for watch in watches if watch.end is not None]),
-            "flaws": sorted({flaw for watch in watches for flaw in watch.flaws}), "stream": self.state(),
+            "flaws": sorted({flaw for watch in watches for flaw in watch.flaws}),
+            "stream": self.state(),
         }
 
     def events(self, number: int) -> Sequence[Any]:

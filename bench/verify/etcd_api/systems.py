@@ -97,9 +97,22 @@ class Quorate(System):
     def _command(self, number: int, data: Path) -> Sequence[str]:
         members = (f"{name}=127.0.0.1:{port}" for name, port in zip(self._names, self._peers, strict=True))
         return [
-            *self._quorate(), "serve", "--name", self._names[number], "--data", str(data), "--groups", "1",
-            "--listen", f"127.0.0.1:{self._own[number]}", "--etcd", self.addresses[number],
-            "--cluster", ",".join(members), "--log-level", "warning",
+            *self._quorate(),
+            "serve",
+            "--name",
+            self._names[number],
+            "--data",
+            str(data),
+            "--groups",
+            "1",
+            "--listen",
+            f"127.0.0.1:{self._own[number]}",
+            "--etcd",
+            self.addresses[number],
+            "--cluster",
+            ",".join(members),
+            "--log-level",
+            "warning",
         ]
 
     def require_logins(self) -> str:

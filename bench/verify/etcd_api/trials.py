@@ -13,7 +13,9 @@ from quorate.bench.verify.etcd_api.systems import System
 
 Trial = Callable[[Scene], Observations]
 AXES: Final[dict[str, tuple[Trial, ...]]] = {
-    "size": size.TRIALS, "crowd": crowd.TRIALS, "operating": operating.TRIALS,
+    "size": size.TRIALS,
+    "crowd": crowd.TRIALS,
+    "operating": operating.TRIALS,
 }
 """The trials that need only the address of a member."""
 TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}

@@ -56,8 +56,12 @@ def run_bound(arguments: argparse.Namespace) -> None:
     """Measures the journal's size. Raises RuntimeError."""
     with a_directory() as folder:
         peaks = bound.measure(
-            arguments.dumps, arguments.minutes * 60, folder, store_bytes=int(arguments.store * bound.MIB),
-            value_bytes=arguments.value_bytes, bytes_a_second=arguments.rate * bound.MIB,
+            arguments.dumps,
+            arguments.minutes * 60,
+            folder,
+            store_bytes=int(arguments.store * bound.MIB),
+            value_bytes=arguments.value_bytes,
+            bytes_a_second=arguments.rate * bound.MIB,
         )
     worst = max(peaks, key=lambda peak: peak.share)
     if worst.share > 1:
@@ -105,8 +109,14 @@ def parser() -> Program:
 
     one = command("bound", "compare the journal's size with its bound, also during pg_dump", run_bound)
     option(one, "--minutes", "start no dump later, once each kind had one", type=minutes, default=10)
-    option(one, "--dumps", f"of {', '.join(bound.PHASES)}", default=bound.USUAL, metavar="NAME,…",
-           type=listed(bound.PHASES, "kind of dump"))
+    option(
+        one,
+        "--dumps",
+        f"of {', '.join(bound.PHASES)}",
+        default=bound.USUAL,
+        metavar="NAME,…",
+        type=listed(bound.PHASES, "kind of dump"),
+    )
     option(one, "--store", "MiB of entries", type=number, default=32)
     option(one, "--value-bytes", "size of a value", type=_value_bytes, default=32 << 10)
     option(one, "--rate", "MiB of values to write a second, at most", type=number, default=8)

@@ -48,7 +48,10 @@ class Dumps(NamedTuple):
 
 
 PHASES: Final = {
-    "none": Dumps(0, 0), "slow": Dumps(1, 5), "parallel": Dumps(1, 5, jobs=3), "often": Dumps(8, 1),
+    "none": Dumps(0, 0),
+    "slow": Dumps(1, 5),
+    "parallel": Dumps(1, 5, jobs=3),
+    "often": Dumps(8, 1),
     "long": Dumps(1, 60),
 }
 USUAL: Final = "slow,parallel,often"
@@ -167,7 +170,12 @@ class Peak(NamedTuple):
 
 
 def measure(
-    phases: Sequence[str], seconds: float, folder: Path, *, store_bytes: int, value_bytes: int,
+    phases: Sequence[str],
+    seconds: float,
+    folder: Path,
+    *,
+    store_bytes: int,
+    value_bytes: int,
     bytes_a_second: float,
 ) -> list[Peak]:
     """Begins phases in turn for ``seconds``, and each at least once. The journal has no dump between them.

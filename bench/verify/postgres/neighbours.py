@@ -65,10 +65,16 @@ class Neighbours:
         has_xmin = "SELECT 1 FROM pg_stat_replication WHERE backend_xmin IS NOT NULL"
         feeds_back = f"{has_xmin} AND replay_lsn >= '{written}'"
         wait_until(lambda: primary.sql(feeds_back), "the replica sends feedback")
-        dump = self._stack.enter_context(subprocess.Popen(
-            [str(replica.bin / "pg_dump"), *replica.as_superuser, OWNER], stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE, cwd=replica.folder, env=without_variables(), **unprivileged(),
-        ))
+        dump = self._stack.enter_context(
+            subprocess.Popen(
+                [str(replica.bin / "pg_dump"), *replica.as_superuser, OWNER],
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                cwd=replica.folder,
+                env=without_variables(),
+                **unprivileged(),
+            )
+        )
         self._stack.callback(dump.kill)
         copies = "SELECT 1 FROM pg_stat_activity WHERE query LIKE 'COPY %'"
         wait_until(lambda: dump.poll() is not None or replica.sql(copies), "the dump reads its tables")

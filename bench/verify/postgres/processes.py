@@ -35,8 +35,14 @@ class Processes:
     ) -> NodeProcess:
         """Starts a process, and does not wait for it. ``code``: the packages of another release."""
         arguments: Sequence[str] = [
-            "--database", database or self.database, "--name", f"p{number}",
-            "--listen", self.addresses[number], *self._options, *options,
+            "--database",
+            database or self.database,
+            "--name",
+            f"p{number}",
+            "--listen",
+            self.addresses[number],
+            *self._options,
+            *options,
         ]
         process = NodeProcess(arguments, self.folder / f"p{number}.log", log_level="info", code=code)
         self.running[number] = process

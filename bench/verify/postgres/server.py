@@ -47,8 +47,10 @@ class Daemon(Child):
         super().__init__(command, log, cwd=log.parent, env=without_variables(), **unprivileged())
         script = 'read _; kill -QUIT "$1"; sleep 1; rm -rf "$2"'
         self._watcher: Final = subprocess.Popen(
-            ["sh", "-c", script, "sh", str(self.process.pid), str(log.parent)], stdin=subprocess.PIPE,
-            stderr=subprocess.DEVNULL, start_new_session=True,
+            ["sh", "-c", script, "sh", str(self.process.pid), str(log.parent)],
+            stdin=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
         )
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
@@ -62,7 +64,11 @@ class Postgres:
     """One server. :meth:`close` stops it and deletes its files."""
 
     def __init__(
-        self, port: int, settings: Mapping[str, str] | None = None, *, primary: Postgres | None = None,
+        self,
+        port: int,
+        settings: Mapping[str, str] | None = None,
+        *,
+        primary: Postgres | None = None,
         parent: Path | None = None,
     ) -> None:
         """Creates and starts a server with the role and the database ``OWNER``, or a replica of ``primary``.
@@ -124,7 +130,9 @@ class Postgres:
     def start(self) -> None:
         """Starts the server, and waits until it accepts connections. Raises RuntimeError."""
         settings = {
-            "port": str(self.port), "listen_addresses": "127.0.0.1", "unix_socket_directories": "",
+            "port": str(self.port),
+            "listen_addresses": "127.0.0.1",
+            "unix_socket_directories": "",
             **self.settings,
         }
         options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
@@ -148,8 +156,8 @@ class Postgres:
         return self.log.read_text(errors="replace")
 
     def stop(self, number: signal.Signals = signal.SIGINT) -> None:
-        """Stops the server. With SIGQUIT it crashes: it writes nothing more, and recovers at the next start.
-        """
+        """Stops the server. With SIGQUIT it crashes: it writes nothing more, and recovers at the next
+        start."""
         if self.daemon is not None:
             self.daemon.end(number)
             self.daemon = None

@@ -55,21 +55,36 @@ def seconds(text: str) -> tuple[float, float]:
 def parser() -> Program:
     """The parser of the command that runs episodes."""
     made = Program(
-        "processes", __doc__,
+        "processes",
+        __doc__,
         epilog="Also: `python -m quorate.bench.processes gap --help` and `grow --help`. All need root.",
     )
     made.add_argument("--minutes", type=minutes, default=10.0, help="start no episode later (default 10)")
     made.add_argument("--episodes", type=int, default=None, help="run at most this many episodes")
     made.add_argument("--nodes", type=sizes, default=[3, 5], metavar="N,N", help="in turn (default 3,5)")
-    made.add_argument("--faults", type=listed(LOADED, "fault"), default=None,
-                      metavar="NAME,…", help=f"of {', '.join(LOADED)} (default: all)")
-    made.add_argument("--workloads", type=workloads, default=RECORDED, metavar="NAME,…",
-                      help="default: all")
-    made.add_argument("--seconds", type=seconds, default=None, metavar="N",
-                      help="of load in each episode, roughly (default: 60 to 110)")
+    made.add_argument(
+        "--faults",
+        type=listed(LOADED, "fault"),
+        default=None,
+        metavar="NAME,…",
+        help=f"of {', '.join(LOADED)} (default: all)",
+    )
+    made.add_argument("--workloads", type=workloads, default=RECORDED, metavar="NAME,…", help="default: all")
+    made.add_argument(
+        "--seconds",
+        type=seconds,
+        default=None,
+        metavar="N",
+        help="of load in each episode, roughly (default: 60 to 110)",
+    )
     made.add_argument("--seed", type=int, default=1, help="decides faults and calls, but not their timing")
-    made.add_argument("--report", type=Path, default=Path("processes-report"), metavar="DIR",
-                      help="for the report and files of failed episodes (default %(default)s)")
+    made.add_argument(
+        "--report",
+        type=Path,
+        default=Path("processes-report"),
+        metavar="DIR",
+        help="for the report and files of failed episodes (default %(default)s)",
+    )
     return made
 
 
@@ -132,7 +147,8 @@ def _episode(plan: Plan, network: Network, report: Path, until: float) -> Outcom
 def main() -> None:
     """The command line."""
     commands = {
-        "gap": (gap.parser, gap.run), "grow": (growing.parser, growing.run),
+        "gap": (gap.parser, gap.run),
+        "grow": (growing.parser, growing.run),
         "distance": (distance.parser, distance.run),
     }
     words = sys.argv[1:]

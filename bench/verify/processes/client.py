@@ -81,7 +81,13 @@ class Load:
     """All workloads and their callers."""
 
     def __init__(
-        self, clients: list[Client], directory: Path, names: list[str], seed: int, *, pause: float,
+        self,
+        clients: list[Client],
+        directory: Path,
+        names: list[str],
+        seed: int,
+        *,
+        pause: float,
         has_limits: bool,
     ) -> None:
         self._pause: Final = pause
@@ -212,8 +218,11 @@ class Control:
             "ready": status["ready"],
             "missing": [[group, names.get(node)] for group, node in status["hashes_missing"]],
             "differing": [group for group, hashes in found.items() if len(hashes) > 1],
-            "away": [node["name"] for node in status["nodes"]
-                     if not node["connected"] and node["node"] != status["node"]],
+            "away": [
+                node["name"]
+                for node in status["nodes"]
+                if not node["connected"] and node["node"] != status["node"]
+            ],
         }
 
     async def storms(self, nursery: trio.Nursery, on: bool) -> dict[str, Any]:
@@ -280,8 +289,11 @@ async def serve(given: argparse.Namespace) -> None:
 async def _answer(nursery: trio.Nursery, load: Load, control: Control, request: dict[str, Any]) -> None:
     what = request["do"]
     do: dict[str, Callable[[], Any]] = {
-        "leaders": control.leaders, "write": control.write, "hashes": control.hashes,
-        "storm": partial(control.storms, nursery, True), "calm": partial(control.storms, nursery, False),
+        "leaders": control.leaders,
+        "write": control.write,
+        "hashes": control.hashes,
+        "storm": partial(control.storms, nursery, True),
+        "calm": partial(control.storms, nursery, False),
     }
     reply: dict[str, Any] = {"id": request["id"]}
     if what == "stop":

@@ -92,6 +92,7 @@ async def _terms(cluster: Cluster) -> dict[int, int]:
 def _pauses(acknowledged: dict[int, list[float]], began: float, ended: float) -> list[float]:
     """The times between two writes of a group, in order."""
     return sorted(
-        after - before for moments in acknowledged.values()
+        after - before
+        for moments in acknowledged.values()
         for before, after in pairwise([began, *(one for one in moments if began < one < ended), ended])
     )

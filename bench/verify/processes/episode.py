@@ -180,8 +180,13 @@ async def _play(plan: Plan, network: Network, directory: Path, outcome: Outcome)
         await cluster.start_all(names)
         try:
             async with under_load(
-                outcome, cluster.url, directory, seed=Random(plan.seed).randrange(1 << 32), pause=plan.pause,
-                has_limits=plan.has_limits, prefix=network.command(CLIENTS),
+                outcome,
+                cluster.url,
+                directory,
+                seed=Random(plan.seed).randrange(1 << 32),
+                pause=plan.pause,
+                has_limits=plan.has_limits,
+                prefix=network.command(CLIENTS),
             ) as clients:
                 with trio.fail_after(EPISODE_SECONDS):
                     await Episode(plan, cluster, clients, outcome, mounted).run()

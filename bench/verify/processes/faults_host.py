@@ -76,7 +76,12 @@ class Clocks(Fault):
             offset = str(days * DAY)
             await self.cluster.kill([name])
             self.cluster.nodes[name].prefix = (
-                "unshare", "--time", "--monotonic", offset, "--boottime", offset,
+                "unshare",
+                "--time",
+                "--monotonic",
+                offset,
+                "--boottime",
+                offset,
             )
             await self.cluster.start_all([name])
             offsets.append(f"{name} +{days} days")
@@ -229,8 +234,10 @@ class Damage(Fault):
     def _chosen(self) -> Path:
         """The file to damage: a log, or a table if there is one."""
         directory = self.cluster.nodes[self._name].data / "rocks"
-        kinds = [sorted(path for path in directory.glob(f"*{suffix}") if path.stat().st_size)
-                 for suffix in (".log", ".sst")]
+        kinds = [
+            sorted(path for path in directory.glob(f"*{suffix}") if path.stat().st_size)
+            for suffix in (".log", ".sst")
+        ]
         return self.random.choice(self.random.choice([paths for paths in kinds if paths]))
 
 

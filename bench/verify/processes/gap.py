@@ -58,8 +58,9 @@ def parser() -> Program:
     made = Program("processes gap", __doc__)
     made.add_argument("--trials", type=int, default=20)
     made.add_argument("--seed", type=int, default=1)
-    made.add_argument("--silent", action="store_true",
-                      help="as if the host lost its power: its connections are not reset")
+    made.add_argument(
+        "--silent", action="store_true", help="as if the host lost its power: its connections are not reset"
+    )
     made.add_argument("--json", type=Path, default=None, metavar="FILE", help="for the trials, as JSON lines")
     return made
 

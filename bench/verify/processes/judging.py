@@ -37,8 +37,12 @@ def _judged(path: Path) -> dict[str, Any]:
         return {**verdict, "text": "there is no history", "seconds": 0.0}
     try:
         done = subprocess.run(
-            bench_command("processes.judging", str(path)), capture_output=True, text=True, check=False,
-            env=environment(), timeout=SECONDS + START_SECONDS,
+            bench_command("processes.judging", str(path)),
+            capture_output=True,
+            text=True,
+            check=False,
+            env=environment(),
+            timeout=SECONDS + START_SECONDS,
         )
     except subprocess.TimeoutExpired:
         verdict |= {"verdict": "undecided", "text": "the checker did not end in time"}

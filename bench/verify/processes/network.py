@@ -140,8 +140,20 @@ class Network:
     def narrow(self, member: str, kilobits: int) -> None:
         """Limits the rate at which a member sends."""
         self.inside(
-            member, "tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", f"{kilobits}kbit",
-            "burst", "8kb", "latency", "400ms",
+            member,
+            "tc",
+            "qdisc",
+            "replace",
+            "dev",
+            "eth0",
+            "root",
+            "tbf",
+            "rate",
+            f"{kilobits}kbit",
+            "burst",
+            "8kb",
+            "latency",
+            "400ms",
         )
 
     def widen(self, member: str) -> None:

@@ -100,8 +100,18 @@ class Cluster:
             entry = ["--cluster", members, "--groups", str(self.groups)]
         node.is_stopped = False
         command = [
-            *node.prefix, *COMMAND, "serve", "--name", name, "--data", str(node.data), *entry,
-            "--listen", f"{self.network.address(name)}:{CLIENT_PORT}", "--allow-plaintext", "--until-eof",
+            *node.prefix,
+            *COMMAND,
+            "serve",
+            "--name",
+            name,
+            "--data",
+            str(node.data),
+            *entry,
+            "--listen",
+            f"{self.network.address(name)}:{CLIENT_PORT}",
+            "--allow-plaintext",
+            "--until-eof",
         ]
         node.process = await spawn(self.network.command(name, *command), node.log)
 
@@ -178,7 +188,10 @@ class Cluster:
             while True:
                 ran = await trio.run_process(
                     self.network.command(CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30"),
-                    check=False, capture_stdout=True, capture_stderr=True, env=environment(),
+                    check=False,
+                    capture_stdout=True,
+                    capture_stderr=True,
+                    env=environment(),
                 )
                 if ran.returncode in (0, NOT_FOUND):
                     return ran.stdout
@@ -246,8 +259,11 @@ class Cluster:
 
     def tracebacks(self) -> list[str]:
         """Nodes that logged a traceback, which none ever should."""
-        return [name for name, node in self.nodes.items()
-                if node.log.exists() and "Traceback" in node.log.read_text(errors="replace")]
+        return [
+            name
+            for name, node in self.nodes.items()
+            if node.log.exists() and "Traceback" in node.log.read_text(errors="replace")
+        ]
 
     async def end(self) -> None:
         """Kills all running nodes."""

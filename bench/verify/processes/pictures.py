@@ -17,11 +17,27 @@ HEIGHT: Final = 84
 """The height of the curves."""
 BIN_SECONDS: Final = 0.5
 _HUES: Final = {
-    "kill": "#d1495b", "kill-minority": "#b02a4a", "kill-all": "#7a1030", "freeze": "#5b8def",
-    "freeze-all": "#2f5fc4", "restart": "#e58a2b", "transfers": "#3a9d6e", "halves": "#8e6bbf",
-    "majority-ring": "#b58ad9", "bridge": "#6d4aa0", "one-way": "#c65bb0", "cut-clients": "#9aa0a8",
-    "flapping": "#d37fc0", "resets": "#2aa6a6", "loss": "#1b7f95", "delay": "#6cc3c9", "narrow": "#4f9e3f",
-    "disk-full": "#8a5a2b", "slow-sync": "#c9a227", "failing-sync": "#a87b00", "damage": "#404040",
+    "kill": "#d1495b",
+    "kill-minority": "#b02a4a",
+    "kill-all": "#7a1030",
+    "freeze": "#5b8def",
+    "freeze-all": "#2f5fc4",
+    "restart": "#e58a2b",
+    "transfers": "#3a9d6e",
+    "halves": "#8e6bbf",
+    "majority-ring": "#b58ad9",
+    "bridge": "#6d4aa0",
+    "one-way": "#c65bb0",
+    "cut-clients": "#9aa0a8",
+    "flapping": "#d37fc0",
+    "resets": "#2aa6a6",
+    "loss": "#1b7f95",
+    "delay": "#6cc3c9",
+    "narrow": "#4f9e3f",
+    "disk-full": "#8a5a2b",
+    "slow-sync": "#c9a227",
+    "failing-sync": "#a87b00",
+    "damage": "#404040",
     "clocks": "#77b300",
 }
 
@@ -122,8 +138,10 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
         parts.append(_band(one, x, width, TOP, HEIGHT, opacity=0.13))
         parts.append(_band(one, x, width, base + 8 + 15 * lane, 13, opacity=0.9))
         if width > 6 * len(one.name):
-            parts.append(f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
-                         f"{escape(one.name)}</text>")
+            parts.append(
+                f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
+                f"{escape(one.name)}</text>"
+            )
     reads, writes = (_bins(outcome, what, BIN_SECONDS) for what in ("reads", "writes"))
     top = max((rate for _, rate in (*reads, *writes)), default=0.0)
     for points, fill, opacity in ((writes, "#30455c", 0.75), (reads, "#8fb3d9", 0.75)):
@@ -136,8 +154,10 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
         )
     if outcome.healed:
         x = LEFT + (outcome.healed - outcome.begin) * scale
-        parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP}" y2="{bottom}" stroke="#1b7f4b" '
-                     'stroke-dasharray="4 3"/>')
+        parts.append(
+            f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP}" y2="{bottom}" stroke="#1b7f4b" '
+            'stroke-dasharray="4 3"/>'
+        )
     parts += _axis(top)
     for second in range(0, int(length) + 1, 10):
         parts.append(f'<text x="{LEFT + second * scale:.1f}" y="{bottom + 12}">{second} s</text>')

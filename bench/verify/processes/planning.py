@@ -26,7 +26,10 @@ def possible() -> list[str]:
 
 
 def plans(
-    seed: int, nodes: Sequence[int], faults: Sequence[type[Fault]], workloads: Sequence[str],
+    seed: int,
+    nodes: Sequence[int],
+    faults: Sequence[type[Fault]],
+    workloads: Sequence[str],
     length: tuple[float, float] = SECONDS,
 ) -> Iterator[Plan]:
     """Plans episodes without end, with a load of ``length`` seconds each."""

@@ -46,8 +46,12 @@ class Counts:
     def taken(self) -> dict[str, Any]:
         """The counts, for the report; starts again from 0."""
         answer = {
-            "at": time.monotonic(), "writes": self.writes, "reads": self.reads, "failed": self.failed,
-            "unknown": self.unknown, "gaps": self.gaps,
+            "at": time.monotonic(),
+            "writes": self.writes,
+            "reads": self.reads,
+            "failed": self.failed,
+            "unknown": self.unknown,
+            "gaps": self.gaps,
         }
         self.writes = self.reads = self.failed = self.unknown = 0
         self.gaps = []
@@ -60,7 +64,11 @@ class LiveRecorder(Recorder):
     __slots__ = ("_calls", "_counts", "_leases", "_workload", "unknown")
 
     def __init__(
-        self, write: Callable[[str], object], now_us: Callable[[], int], counts: Counts, workload: str,
+        self,
+        write: Callable[[str], object],
+        now_us: Callable[[], int],
+        counts: Counts,
+        workload: str,
         **metadata: Any,
     ) -> None:
         super().__init__(write, now_us, workload=workload, **metadata)
@@ -74,7 +82,14 @@ class LiveRecorder(Recorder):
         """By kind, name and token, the leases of grants that are held."""
 
     def invoke(
-        self, process: str, kind: str, name: str, op: str, args: Any = (), *, read: str | None = None,
+        self,
+        process: str,
+        kind: str,
+        name: str,
+        op: str,
+        args: Any = (),
+        *,
+        read: str | None = None,
         **extra: Any,
     ) -> None:
         super().invoke(process, kind, name, op, args, read=read, **extra)

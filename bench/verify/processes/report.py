@@ -71,13 +71,17 @@ def _head(run: Run) -> str:
     progress = [one.progress_seconds for one in outcomes if one.progress_seconds is not None]
     unknown = sum(sample["unknown"] for sample in samples)
     tiles = [
-        ("episodes", f"{len(outcomes)}"), ("failed", f"{len(failed)}"), ("length", f"{seconds / 60:.1f} min"),
+        ("episodes", f"{len(outcomes)}"),
+        ("failed", f"{len(failed)}"),
+        ("length", f"{seconds / 60:.1f} min"),
         ("faults", f"{sum(len(outcome.faults) for outcome in outcomes)}"),
         ("histories valid", f"{verdicts['valid']} of {verdicts.total()}"),
         ("undecided", f"{verdicts['undecided']}"),
         ("writes", f"{sum(sample['writes'] for sample in samples):,}"),
-        ("reads", f"{sum(sample['reads'] for sample in samples):,}"), ("of unknown outcome", f"{unknown:,}"),
-        ("longest gap", f"{worst:.1f} s"), ("slowest progress", f"{max(progress, default=0.0):.1f} s"),
+        ("reads", f"{sum(sample['reads'] for sample in samples):,}"),
+        ("of unknown outcome", f"{unknown:,}"),
+        ("longest gap", f"{worst:.1f} s"),
+        ("slowest progress", f"{max(progress, default=0.0):.1f} s"),
     ]
     shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles)
     facts = " · ".join(f"{escape(name)} {escape(value)}" for name, value in run.facts.items())
@@ -185,8 +189,10 @@ def _faults(faults: Iterable[InjectedFault]) -> str:
 
 
 def _episodes(outcomes: Sequence[Outcome]) -> str:
-    parts = ["<h2>Each episode</h2><p>Acknowledged writes (dark) and reads (light) a second; faults as "
-             "bands; gaps in red below; the dashed line is the healing.</p>"]
+    parts = [
+        "<h2>Each episode</h2><p>Acknowledged writes (dark) and reads (light) a second; faults as "
+        "bands; gaps in red below; the dashed line is the healing.</p>"
+    ]
     for outcome in outcomes:
         state = "good" if outcome.is_good else "bad"
         said = "good" if outcome.is_good else "; ".join(outcome.problems)
@@ -204,8 +210,8 @@ def _episodes(outcomes: Sequence[Outcome]) -> str:
 
 def _verdicts(outcomes: Sequence[Outcome]) -> str:
     rows = [
-        f'<tr><td>{outcome.number}</td><th>{escape(workload)}</th><td>{one["calls"]:,}</td>'
-        f'<td>{one["unknown"]}</td>'
+        f"<tr><td>{outcome.number}</td><th>{escape(workload)}</th><td>{one['calls']:,}</td>"
+        f"<td>{one['unknown']}</td>"
         f'<td class="{_STATES.get(one["verdict"], "open")}">{escape(one["verdict"])}</td>'
         f'<td>{one["seconds"]:.1f}</td><td class="text">{escape(one["text"][:300])}</td></tr>'
         for outcome in outcomes

@@ -178,15 +178,30 @@ class Clients:
 
 @asynccontextmanager
 async def under_load(
-    outcome: Outcome, url: str, directory: Path, *, seed: int, pause: float, has_limits: bool = True,
+    outcome: Outcome,
+    url: str,
+    directory: Path,
+    *,
+    seed: int,
+    pause: float,
+    has_limits: bool = True,
     prefix: Sequence[str] = (),
 ) -> AsyncIterator[Clients]:
     """Runs the outcome's workloads during a block, which must leave the cluster healed. ``pause``: the mean
     seconds between a caller's calls. ``has_limits``: some calls have timeouts. ``prefix``: a command that
     runs the clients' command line."""
     command = bench_command(
-        "processes.client", "--url", url, "--directory", str(directory),
-        "--workloads", ",".join(outcome.workloads), "--seed", str(seed), "--pause", str(pause),
+        "processes.client",
+        "--url",
+        url,
+        "--directory",
+        str(directory),
+        "--workloads",
+        ",".join(outcome.workloads),
+        "--seed",
+        str(seed),
+        "--pause",
+        str(pause),
         *([] if has_limits else ["--no-limits"]),
     )
     log = directory / "clients.log"

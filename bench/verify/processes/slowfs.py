@@ -51,8 +51,17 @@ class PassThrough(pyfuse3.Operations):
 
     def _attributes(self, inode: int, found: os.stat_result) -> Any:
         entry = pyfuse3.EntryAttributes()
-        for name in ("st_mode", "st_nlink", "st_uid", "st_gid", "st_rdev", "st_size", "st_atime_ns",
-                     "st_mtime_ns", "st_ctime_ns"):
+        for name in (
+            "st_mode",
+            "st_nlink",
+            "st_uid",
+            "st_gid",
+            "st_rdev",
+            "st_size",
+            "st_atime_ns",
+            "st_mtime_ns",
+            "st_ctime_ns",
+        ):
             setattr(entry, name, getattr(found, name))
         entry.st_ino = inode
         entry.generation = 0
@@ -85,16 +94,27 @@ class PassThrough(pyfuse3.Operations):
                 os.chmod(target, attr.st_mode & 0o7777)
             if fields.update_atime or fields.update_mtime:
                 now = os.stat(target)
-                times = (attr.st_atime_ns if fields.update_atime else now.st_atime_ns,
-                         attr.st_mtime_ns if fields.update_mtime else now.st_mtime_ns)
+                times = (
+                    attr.st_atime_ns if fields.update_atime else now.st_atime_ns,
+                    attr.st_mtime_ns if fields.update_mtime else now.st_mtime_ns,
+                )
                 os.utime(target, ns=times)
             return self._attributes(inode, os.stat(target))
 
     async def statfs(self, ctx: Any) -> Any:
         answer = pyfuse3.StatvfsData()
         found = os.statvfs(self._paths[pyfuse3.ROOT_INODE])
-        for name in ("f_bsize", "f_frsize", "f_blocks", "f_bfree", "f_bavail", "f_files", "f_ffree",
-                     "f_favail", "f_namemax"):
+        for name in (
+            "f_bsize",
+            "f_frsize",
+            "f_blocks",
+            "f_bfree",
+            "f_bavail",
+            "f_files",
+            "f_ffree",
+            "f_favail",
+            "f_namemax",
+        ):
             setattr(answer, name, getattr(found, name))
         return answer
 

@@ -53,7 +53,9 @@ def _parser() -> argparse.ArgumentParser:
         "--workloads", type=_names, default=default.workloads, help="workloads, separated by commas"
     )
     parser.add_argument(
-        "--sessions-ms", type=_numbers, default=default.sessions_ms,
+        "--sessions-ms",
+        type=_numbers,
+        default=default.sessions_ms,
         help="session timeouts to draw from, separated by commas",
     )
     parser.add_argument("--faults", type=_names, default=default.faults, help=f"of {','.join(KINDS)}")
@@ -79,7 +81,8 @@ def _run(number: int, setting: Setting, *, verbose: bool, history: Path | None =
     digest = world.trace.digest()
     print(
         f"seed {number}: {world.calls} calls, {world.ended_ms} ms, {world.trace.count} lines, "
-        f"trace {digest}, {took:.2f} s of CPU time", flush=True,
+        f"trace {digest}, {took:.2f} s of CPU time",
+        flush=True,
     )
     return digest
 
@@ -91,9 +94,15 @@ def main() -> int:
     if arguments.history is not None and not os.access(arguments.history.absolute().parent, os.W_OK):
         parser.error(f"--history: cannot write to the directory {arguments.history.parent}")
     setting = Setting(
-        nodes=arguments.nodes, groups=arguments.groups, replicas=arguments.replicas,
-        clients=arguments.clients, callers=arguments.callers, fault_ms=arguments.fault_ms,
-        workloads=arguments.workloads, sessions_ms=arguments.sessions_ms, faults=arguments.faults,
+        nodes=arguments.nodes,
+        groups=arguments.groups,
+        replicas=arguments.replicas,
+        clients=arguments.clients,
+        callers=arguments.callers,
+        fault_ms=arguments.fault_ms,
+        workloads=arguments.workloads,
+        sessions_ms=arguments.sessions_ms,
+        faults=arguments.faults,
     )
     try:
         setting.check()

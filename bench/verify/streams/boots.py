@@ -130,8 +130,15 @@ class SimPlatform:
     """The simulated surroundings of one process of a node."""
 
     def __init__(
-        self, heap: TrioHeap, host: Host, disk: Disk, record: Record, clock: Clock, random: Random,
-        wrote: Callable[[SimBatch], None], sync_ms: tuple[int, int],
+        self,
+        heap: TrioHeap,
+        host: Host,
+        disk: Disk,
+        record: Record,
+        clock: Clock,
+        random: Random,
+        wrote: Callable[[SimBatch], None],
+        sync_ms: tuple[int, int],
     ) -> None:
         self.network: Final = host
         self.clock: Final = self
@@ -176,7 +183,10 @@ class SimPlatform:
 
     def _start_syncer(self, loop: EventLoop, synced: SyncDone, failed: SyncFailed) -> _Syncer:
         self.syncer = _Syncer(
-            self._heap, self._disk, self.random, done=partial(loop.run_sync_soon, synced),
+            self._heap,
+            self._disk,
+            self.random,
+            done=partial(loop.run_sync_soon, synced),
             failed=partial(loop.run_sync_soon, failed, StoreFailed("the sync failed")),
             delay_ms=self._sync_ms,
         )
@@ -236,14 +246,19 @@ def _is_death(error: BaseException) -> bool:
     return isinstance(error, ProcessDead | trio.Cancelled)
 
 
-def config_of(
-    node: NodeId, count: int, *, groups: int, replicas: int, engine: EngineSettings
-) -> NodeConfig:
+def config_of(node: NodeId, count: int, *, groups: int, replicas: int, engine: EngineSettings) -> NodeConfig:
     """The configuration of a node."""
     name = f"n{node}"
     return NodeConfig(
-        name=name, data=Path(name), listen=(name, CLIENT_PORT), peer=(name, PEER_PORT),
+        name=name,
+        data=Path(name),
+        listen=(name, CLIENT_PORT),
+        peer=(name, PEER_PORT),
         advertise=(name, CLIENT_PORT),
-        cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, count + 1)}, groups=groups,
-        replicas=replicas, clients_max=1000, engine=engine, owns_process=False,
+        cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, count + 1)},
+        groups=groups,
+        replicas=replicas,
+        clients_max=1000,
+        engine=engine,
+        owns_process=False,
     )

@@ -57,8 +57,16 @@ class ClientProcess:
     """A client with an identity and a session of its own."""
 
     def __init__(
-        self, number: int, heap: TrioHeap, trace: Trace, seed: Seed, internet: Internet, *, nodes: int,
-        timeout_ms: int, history: tuple[Recorder, Collection[str]] | None = None,
+        self,
+        number: int,
+        heap: TrioHeap,
+        trace: Trace,
+        seed: Seed,
+        internet: Internet,
+        *,
+        nodes: int,
+        timeout_ms: int,
+        history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:
         """``history``: the recorder of calls, and the names of the objects to record."""
         self.number: Final = number
@@ -88,8 +96,12 @@ class ClientProcess:
         self._trace(self.name, f"is given {', '.join(self._addresses)}")
         with self._scope:
             async with attach(
-                self._addresses, self._dial, session_timeout=self._timeout_ms / 1000, name=self.name,
-                clock=self._patient.monotonic_ms, random=self._session,
+                self._addresses,
+                self._dial,
+                session_timeout=self._timeout_ms / 1000,
+                name=self.name,
+                clock=self._patient.monotonic_ms,
+                random=self._session,
             ) as client:
                 self.openers = client
                 if self._history is not None:

@@ -25,7 +25,14 @@ class StreamCluster(Target):
     """Nodes that run as trio tasks. They share one event loop, so no fault can freeze or enter one alone."""
 
     def __init__(
-        self, heap: TrioHeap, trace: Trace, seed: Seed, internet: Internet, *, nodes: int, groups: int,
+        self,
+        heap: TrioHeap,
+        trace: Trace,
+        seed: Seed,
+        internet: Internet,
+        *,
+        nodes: int,
+        groups: int,
         replicas: int,
     ) -> None:
         super().__init__(heap, trace, seed, nodes, start_ms=100_000)
@@ -178,10 +185,15 @@ def _settings(random: Random) -> EngineSettings:
         return EngineSettings()
     return EngineSettings(
         raft=Config(tail_bytes_max=random.choice((2000, 1 << 20))),
-        flush_interval_ms=100, flush_slice_bytes=1,
-        log_cut_interval_ms=random.choice((20, 200)), log_tail_entries=random.choice((0, 3, 30)),
-        log_tail_bytes=random.choice((100, 10_000)), log_held_bytes=random.choice((2000, 1 << 20)),
-        snapshot_part_bytes=random.choice((2000, 40_000)), snapshot_window_bytes=random.choice((1, 30_000)),
-        balance_up_ms=random.choice((300, 3000)), snapshot_silence_ms=random.choice((800, 5000)),
+        flush_interval_ms=100,
+        flush_slice_bytes=1,
+        log_cut_interval_ms=random.choice((20, 200)),
+        log_tail_entries=random.choice((0, 3, 30)),
+        log_tail_bytes=random.choice((100, 10_000)),
+        log_held_bytes=random.choice((2000, 1 << 20)),
+        snapshot_part_bytes=random.choice((2000, 40_000)),
+        snapshot_window_bytes=random.choice((1, 30_000)),
+        balance_up_ms=random.choice((300, 3000)),
+        snapshot_silence_ms=random.choice((800, 5000)),
         answers_early=random.choice((1, 2, 64)),
     )

@@ -11,10 +11,9 @@ from quorate.bench.verify.world.faults import KINDS as OF_THE_WORLD
 from quorate.bench.verify.world.faults import Course, Kind, Nodes, one_node, one_pick
 from quorate.bench.verify.world.target import Details
 
-_INSIDE: Final = frozenset({
-    "freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst",
-    "clock_jump",
-})
+_INSIDE: Final = frozenset(
+    {"freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst", "clock_jump"}
+)
 """Kinds that freeze or enter one process, which is impossible on a shared event loop, and kinds that break
 the assumptions of leases."""
 

@@ -209,7 +209,8 @@ class Internet:
 
     def _some_pair(self, pick: int, name: str | None = None) -> tuple[SimSocket, SimSocket] | None:
         pairs = [
-            pair for pair in self._open_pairs()
+            pair
+            for pair in self._open_pairs()
             if name is None or name in (pair[0].route.source, pair[0].route.target)
         ]
         return pairs[pick % len(pairs)] if pairs else None

@@ -51,7 +51,10 @@ class World:
     """One run. ``echo`` gets each line of the trace; ``plan`` replaces the faults that the seed draws."""
 
     def __init__(
-        self, number: int, setting: Setting, echo: Callable[[str], None] | None = None,
+        self,
+        number: int,
+        setting: Setting,
+        echo: Callable[[str], None] | None = None,
         plan: Plan | None = None,
     ) -> None:
         self.setting: Final = setting
@@ -60,7 +63,12 @@ class World:
         self.trace: Final = Trace(self.heap, echo)
         self.internet: Final = Internet(self.heap, self.seed.stream("network"), self.trace)
         self.cluster: Final = StreamCluster(
-            self.heap, self.trace, self.seed, self.internet, nodes=setting.nodes, groups=setting.groups,
+            self.heap,
+            self.trace,
+            self.seed,
+            self.internet,
+            nodes=setting.nodes,
+            groups=setting.groups,
             replicas=setting.replicas,
         )
         self.workloads: Final = [make_workload(name) for name in setting.workloads]
@@ -96,10 +104,7 @@ class World:
 
     async def _main(self) -> None:
         heap = self.heap
-        self.trace(
-            "world",
-            f"seed {self.seed.number}, {self.setting}, sessions of {self._timeout_ms} ms",
-        )
+        self.trace("world", f"seed {self.seed.number}, {self.setting}, sessions of {self._timeout_ms} ms")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(heap.run)
             async with trio.open_nursery() as self._nursery:
@@ -214,8 +219,14 @@ class World:
     def _new_client(self) -> ClientProcess:
         self._made += 1
         client = ClientProcess(
-            self._made, self.heap, self.trace, self.seed, self.internet, nodes=self.setting.nodes,
-            timeout_ms=self._timeout_ms, history=(self._recorder, self._recorded),
+            self._made,
+            self.heap,
+            self.trace,
+            self.seed,
+            self.internet,
+            nodes=self.setting.nodes,
+            timeout_ms=self._timeout_ms,
+            history=(self._recorder, self._recorded),
         )
         self._clients.append(client)
         return client
@@ -277,6 +288,7 @@ class World:
 @contextmanager
 def logged(trace: Trace) -> Iterator[None]:
     """Writes the nodes' log lines into the trace."""
+
     def note(_: object, level: str, event: Any) -> Any:
         text = event.pop("event")
         trace(WHO.get(), f"{level}: {text} {event}" if event else f"{level}: {text}")
@@ -301,7 +313,9 @@ def _first(group: BaseExceptionGroup[Any]) -> BaseException:
 
 
 def run_seed(
-    number: int, setting: Setting | None = None, echo: Callable[[str], None] | None = None,
+    number: int,
+    setting: Setting | None = None,
+    echo: Callable[[str], None] | None = None,
     plan: Plan | None = None,
 ) -> World:
     """Runs a seed. Raises an error if something does not hold."""

@@ -74,7 +74,13 @@ class SimSocket:
     """One end of a connection: a :class:`~quorate.router.links.network.Socket`."""
 
     def __init__(
-        self, host: str, port: int, route: Route, shape: Shape, random: Random, name: str,
+        self,
+        host: str,
+        port: int,
+        route: Route,
+        shape: Shape,
+        random: Random,
+        name: str,
         release: Callable[[int], None],
     ) -> None:
         """``route`` leads to the other end. ``release`` is called with the descriptor when it is free

@@ -49,43 +49,49 @@ class ConditionWorkload(Workload):
     def _of_map(self, client: Openers, runtime: Runtime) -> Call:
         entries, key = client.map(self.name), runtime.random.choice(self._keys)
         old, new, revision = _guess(runtime), _guess(runtime), self._revisions.get(key, 1)
-        return runtime.random.choice((
-            partial(entries.put_if_absent, key, new),
-            partial(entries.get_and_put, key, new),
-            partial(entries.compare_and_set, key, old, new),
-            partial(entries.compare_and_set, key, old, new),
-            partial(entries.replace, key, new, revision=revision),
-            partial(entries.increment, key, new),
-            partial(entries.remove, key),
-            partial(entries.pop, key),
-            partial(entries.remove, key, revision=revision),
-            partial(self._look, entries, key, key),
-        ))
+        return runtime.random.choice(
+            (
+                partial(entries.put_if_absent, key, new),
+                partial(entries.get_and_put, key, new),
+                partial(entries.compare_and_set, key, old, new),
+                partial(entries.compare_and_set, key, old, new),
+                partial(entries.replace, key, new, revision=revision),
+                partial(entries.increment, key, new),
+                partial(entries.remove, key),
+                partial(entries.pop, key),
+                partial(entries.remove, key, revision=revision),
+                partial(self._look, entries, key, key),
+            )
+        )
 
     def _of_value(self, client: Openers, runtime: Runtime) -> Call:
         name = self.name + "/value"
         value, old, new = client.value(name), _guess_any(runtime), _guess_any(runtime)
         revision = self._revisions.get(name, 0)
-        return runtime.random.choice((
-            partial(value.get_and_set, new),
-            partial(value.compare_and_set, runtime.random.choice((old, None)), new),
-            partial(value.compare_and_set, old, new),
-            partial(value.replace, new, revision=revision),
-            value.unset,
-            partial(value.unset, revision=revision),
-            partial(self._look, value, name),
-        ))
+        return runtime.random.choice(
+            (
+                partial(value.get_and_set, new),
+                partial(value.compare_and_set, runtime.random.choice((old, None)), new),
+                partial(value.compare_and_set, old, new),
+                partial(value.replace, new, revision=revision),
+                value.unset,
+                partial(value.unset, revision=revision),
+                partial(self._look, value, name),
+            )
+        )
 
     def _of_counter(self, client: Openers, runtime: Runtime) -> Call:
         counter, old, new = client.counter(self.name + "/counter"), _guess(runtime), _guess(runtime)
-        return runtime.random.choice((
-            partial(counter.get_and_add, new),
-            partial(counter.compare_and_set, old, new),
-            partial(counter.compare_and_set, old, new),
-            partial(counter.add, -new),
-            partial(counter.set, new),
-            counter.get,
-        ))
+        return runtime.random.choice(
+            (
+                partial(counter.get_and_add, new),
+                partial(counter.compare_and_set, old, new),
+                partial(counter.compare_and_set, old, new),
+                partial(counter.add, -new),
+                partial(counter.set, new),
+                counter.get,
+            )
+        )
 
     async def _look(self, handle: Any, at: str, *key: str) -> None:
         """Reads an entry, and remembers its revision for later conditions."""

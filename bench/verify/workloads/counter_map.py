@@ -50,17 +50,19 @@ class CounterMapWorkload(Workload):
     def _change(self, numbers: CounterMap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
         key = runtime.random.choice(self._changed)
         old, new = runtime.random.randrange(3), runtime.random.randrange(3)
-        return runtime.random.choice((
-            partial(numbers.set, key, new),
-            partial(numbers.add, key, new - old),
-            partial(numbers.get_and_add, key, new),
-            partial(numbers.compare_and_set, key, old, new),
-            partial(numbers.compare_and_set, key, old, new),
-            partial(numbers.discard, key, new + 1),
-            partial(numbers.remove, key),
-            partial(numbers.contains, key),
-            partial(numbers.get, key),
-        ))
+        return runtime.random.choice(
+            (
+                partial(numbers.set, key, new),
+                partial(numbers.add, key, new - old),
+                partial(numbers.get_and_add, key, new),
+                partial(numbers.compare_and_set, key, old, new),
+                partial(numbers.compare_and_set, key, old, new),
+                partial(numbers.discard, key, new + 1),
+                partial(numbers.remove, key),
+                partial(numbers.contains, key),
+                partial(numbers.get, key),
+            )
+        )
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         numbers = client.counter_map(self.name, pinned=True)

@@ -84,27 +84,28 @@ class EtcdWorkload(Workload):
     async def _exchange(self, entries: Etcd, runtime: Runtime) -> None:
         """Reads two entries, and changes both if no other caller has done so."""
         one, two = runtime.random.sample(KEYS, 2)
-        seen = await self._transact(
-            entries, runtime, EtcdTransaction((), (EtcdRange(one), EtcdRange(two)))
-        )
+        seen = await self._transact(entries, runtime, EtcdTransaction((), (EtcdRange(one), EtcdRange(two))))
         if seen is None:
             return
         revisions = [page.entries[0].mod_revision if page.entries else 0 for page in seen.results]
-        checks = tuple([
-            EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, at)
-            for key, at in zip((one, two), revisions, strict=True)
-        ])
+        checks = tuple(
+            [
+                EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, at)
+                for key, at in zip((one, two), revisions, strict=True)
+            ]
+        )
         put = EtcdPut(one, self._next(), flags=EtcdFlag.PREVIOUS)
         other = runtime.random.choice((EtcdPut(two, self._next()), EtcdDelete(two)))
         made = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
         await self._transact(entries, runtime, made)
 
-    async def _transact(
-        self, entries: Etcd, runtime: Runtime, made: EtcdTransaction
-    ) -> EtcdResult | None:
+    async def _transact(self, entries: Etcd, runtime: Runtime, made: EtcdTransaction) -> EtcdResult | None:
         operation = self.history.begin(runtime, f"transact {made}", writes=False)
         result = await complete(
-            operation, runtime, lambda: entries.transact(*made), lambda result: result.revision,
+            operation,
+            runtime,
+            lambda: entries.transact(*made),
+            lambda result: result.revision,
             runtime.random.choice(LIMITS_MS),
         )
         if result is not None:
@@ -175,15 +176,14 @@ def _listed(entries: dict[bytes, EtcdEntry]) -> tuple[EtcdEntry, ...]:
     return tuple([entries[key] for key in sorted(entries)])
 
 
-def _agrees(
-    made: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]
-) -> bool:
+def _agrees(made: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]) -> bool:
     """Whether the transaction led to the revision of its result, or changed nothing there."""
     for before in (result.revision - 1, result.revision):
         space = Space(states[before].values(), before)
         outcome = space.transact(made)
         if (
-            space.revision == result.revision and outcome == (result.held, result.results)
+            space.revision == result.revision
+            and outcome == (result.held, result.results)
             and space.entries == states[result.revision]
         ):
             return True

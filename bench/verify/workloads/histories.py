@@ -82,8 +82,11 @@ async def attempt(
 
 
 async def complete(
-    operation: Operation, runtime: Runtime, call: Callable[[], Awaitable[T]],
-    position: Callable[[T], int | None], limit_ms: int | None = None,
+    operation: Operation,
+    runtime: Runtime,
+    call: Callable[[], Awaitable[T]],
+    position: Callable[[T], int | None],
+    limit_ms: int | None = None,
 ) -> T | None:
     """Makes the call and notes when it ended and its position. Returns its result, or None if it failed as
     calls may under faults. Raises HistoryViolation for any other error."""

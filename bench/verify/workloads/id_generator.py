@@ -26,9 +26,7 @@ class IdGeneratorWorkload(Workload):
         self._handles: Final[dict[int, tuple[Openers, IdGenerator]]] = {}
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        _, ids = self._handles.setdefault(
-            id(client), (client, client.id_generator(self.name, block=BLOCK))
-        )
+        _, ids = self._handles.setdefault(id(client), (client, client.id_generator(self.name, block=BLOCK)))
         limit_ms = runtime.random.choice(LIMITS_MS)
         if runtime.random.randrange(4):
             found = await attempt(runtime, limit_ms, ids.next)

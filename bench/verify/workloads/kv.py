@@ -92,20 +92,29 @@ class KvWorkload(Workload):
         if seen is None:
             return
         self._value += 1
-        checks = [Check(key, revision=0 if entry is None else entry.revision)
-                  for key, entry in zip((one, two), seen.results, strict=True)]
+        checks = [
+            Check(key, revision=0 if entry is None else entry.revision)
+            for key, entry in zip((one, two), seen.results, strict=True)
+        ]
         changes = [Put(one, self._value), runtime.random.choice((Put(two, self._value), Remove(two)))]
         await self._transact(entries, runtime, checks, changes, [Get(two), Get(start="k", end="l")])
 
     async def _transact(
-        self, entries: Kv, runtime: Runtime, checks: Sequence[Check], then: Sequence[AnyStep],
+        self,
+        entries: Kv,
+        runtime: Runtime,
+        checks: Sequence[Check],
+        then: Sequence[AnyStep],
         otherwise: Sequence[AnyStep] = (),
     ) -> TransactionResult | None:
         words = spelled(checks, then, otherwise)
         operation = self.history.begin(runtime, f"transact {words}", writes=True)
         result = await complete(
-            operation, runtime, lambda: entries.transact(checks, then, otherwise),
-            lambda result: result.revision, runtime.random.choice(LIMITS_MS),
+            operation,
+            runtime,
+            lambda: entries.transact(checks, then, otherwise),
+            lambda result: result.revision,
+            runtime.random.choice(LIMITS_MS),
         )
         if result is not None:
             self._answered.append((words, result))

@@ -135,7 +135,8 @@ class RetentionWorkload(LogWorkload):
                     self._see(entry)
                     # Another reader of that name may just have learned that, and saved where the log begins.
                     if (
-                        expected is not None and entry.index > max(expected, self._wanted[name])
+                        expected is not None
+                        and entry.index > max(expected, self._wanted[name])
                         and entry.index > (await log.saved(name) or 0)
                     ):
                         raise HistoryViolation(f"{self.name}: {name} misses entries without EntriesMissed")

@@ -44,17 +44,19 @@ class MultimapWorkload(Workload):
 
     def _change(self, of: Multimap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
         key, value = runtime.random.choice(self._changed), runtime.random.randrange(4)
-        return runtime.random.choice((
-            partial(of.put, key, value),
-            partial(of.put, key, value),
-            partial(of.put, key, value),
-            partial(of.remove, key, value),
-            partial(of.remove, key, value),
-            partial(of.replace_values, key, [value, 3 - value]),
-            partial(of.remove_all, key),
-            partial(of.contains, key, value),
-            partial(of.get, key),
-        ))
+        return runtime.random.choice(
+            (
+                partial(of.put, key, value),
+                partial(of.put, key, value),
+                partial(of.put, key, value),
+                partial(of.remove, key, value),
+                partial(of.remove, key, value),
+                partial(of.replace_values, key, [value, 3 - value]),
+                partial(of.remove_all, key),
+                partial(of.contains, key, value),
+                partial(of.get, key),
+            )
+        )
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         of = client.multimap(self.name, pinned=True)

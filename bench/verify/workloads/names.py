@@ -36,7 +36,8 @@ class _Named:
         """Whether a deletion other than ``but`` may have come after the put and before ``until_ms``."""
         return any(
             one.begun_ms <= until_ms and (one.ended_ms is None or one.ended_ms >= put.begun_ms)
-            for one in self.deletions if one is not but and not one.is_void
+            for one in self.deletions
+            if one is not but and not one.is_void
         )
 
 

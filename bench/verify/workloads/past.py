@@ -120,9 +120,15 @@ async def _kv(kv: _Object, n: int) -> None:
     revision, lease = await kv.call("put", "a", n), await kv.call("grant", TTL_SECONDS + n)
     if revision is not None and lease is not None:
         await kv.shuffle(
-            *_of_lease(lease), ("put_leased", "a", -n, lease), ("put_leased", "b", n, lease),
-            ("compact", revision), ("keep_history", TTL_SECONDS if n % 2 else None), ("history",),
-            ("items", revision), ("items", None), ("listed",),
+            *_of_lease(lease),
+            ("put_leased", "a", -n, lease),
+            ("put_leased", "b", n, lease),
+            ("compact", revision),
+            ("keep_history", TTL_SECONDS if n % 2 else None),
+            ("history",),
+            ("items", revision),
+            ("items", None),
+            ("listed",),
         )
 
 
@@ -136,9 +142,13 @@ async def _etcd(etcd: _Object, n: int) -> None:
     end = b"c" if trio.lowlevel.in_trio_task() else b""
     check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, number=0, value=value, range_end=end)
     await etcd.shuffle(
-        *_of_lease(n), ("transact", [], [EtcdPut(b"b", value, n)]),
+        *_of_lease(n),
+        ("transact", [], [EtcdPut(b"b", value, n)]),
         ("transact", [check], [EtcdPut(b"a", b"", n), EtcdRange(b"a", b"c")], [EtcdRange(b"a")]),
-        ("compact", put.revision), ("history",), ("range", put.revision), ("range", None),
+        ("compact", put.revision),
+        ("history",),
+        ("range", put.revision),
+        ("range", None),
         ("change", put.revision),
     )
 

@@ -23,7 +23,9 @@ from quorate.primitives.wire.records import Read
 from quorate.router.client.openers import Openers
 
 _LEVELS: Final = {
-    Read.LINEARIZABLE: "linearizable", Read.SEQUENTIAL: "sequential", Read.STALE: "stale",
+    Read.LINEARIZABLE: "linearizable",
+    Read.SEQUENTIAL: "sequential",
+    Read.STALE: "stale",
     Read.CAUSAL: "sequential",
 }
 """A causal read is at least a sequential one."""
@@ -64,7 +66,12 @@ class RecordingClient(Openers):
     """
 
     def __init__(
-        self, namespace: str, port: ClientPort, recorder: Recorder, client: str, names: Iterable[str],
+        self,
+        namespace: str,
+        port: ClientPort,
+        recorder: Recorder,
+        client: str,
+        names: Iterable[str],
         granted: Granted = lambda grant, kind, name: None,
     ) -> None:
         super().__init__(namespace, port)
@@ -89,8 +96,14 @@ class RecordingClient(Openers):
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
 
     async def record(
-        self, kind: str, name: str, op: str, args: list[Any], call: Callable[[], Awaitable[Any]],
-        read: ReadLevel | None = None, **more: Any,
+        self,
+        kind: str,
+        name: str,
+        op: str,
+        args: list[Any],
+        call: Callable[[], Awaitable[Any]],
+        read: ReadLevel | None = None,
+        **more: Any,
     ) -> Any:
         """Makes a call and records it."""
         process = self._free.pop() if self._free else self._new()
@@ -300,8 +313,6 @@ class _RecordedTask:
 
         def call(*args: Any, **named: Any) -> Any:
             shown = [self._task.id, self._task.token]
-            return self._client.record(
-                "work_queue", self._name, name, shown, lambda: method(*args, **named)
-            )
+            return self._client.record("work_queue", self._name, name, shown, lambda: method(*args, **named))
 
         return call

@@ -14,8 +14,10 @@ from quorate.router.client.openers import Openers
 ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": True}
 """Calls that return one end, and whether it is the last."""
 NEIGHBOURS: Final = {
-    "floor": lambda found, key: found <= key, "ceiling": lambda found, key: found >= key,
-    "lower": lambda found, key: found < key, "higher": lambda found, key: found > key,
+    "floor": lambda found, key: found <= key,
+    "ceiling": lambda found, key: found >= key,
+    "lower": lambda found, key: found < key,
+    "higher": lambda found, key: found > key,
 }
 """The condition that a neighbour must meet."""
 

@@ -28,9 +28,18 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
     key, keys, few = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
     whole: list[tuple[Any, ...]] = [("size",), ("clear",)]
     of_map = [
-        *whole, ("put", key, few), ("get", key), ("contains", key), ("increment", key), ("get_many", keys),
-        ("compare_and_set", key, few, n), ("put_many", dict.fromkeys(keys, n)), ("add_once", key, few),
-        ("add_once", key, 0), ("set_ttl", key, TTL_SECONDS if few else None), ("ttl", key),
+        *whole,
+        ("put", key, few),
+        ("get", key),
+        ("contains", key),
+        ("increment", key),
+        ("get_many", keys),
+        ("compare_and_set", key, few, n),
+        ("put_many", dict.fromkeys(keys, n)),
+        ("add_once", key, few),
+        ("add_once", key, 0),
+        ("set_ttl", key, TTL_SECONDS if few else None),
+        ("ttl", key),
     ]
     of_set = [*whole, ("add", key), ("add", "c"), ("contains", key), ("retain_all", keys)]
     return [
@@ -40,20 +49,46 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
         ("set", [*of_set, ("elements",)]),
         ("sorted_set", of_set),
         ("queue", [*whole, ("offer", n), ("offer", -n), ("peek",), ("elements",)]),
-        ("list", [
-            *whole, ("append", n), ("insert", 0, -n), ("set", 0, str(n)), ("get", 0), ("index", n),
-            ("slice",),
-        ]),
-        ("counter_map", [
-            *whole, ("set", key, few), ("add_many", dict.fromkeys(keys, few - 1)), ("get_many", keys),
-            ("remove_zeros",), ("total",), ("items",), ("most_common",),
-        ]),
+        (
+            "list",
+            [
+                *whole,
+                ("append", n),
+                ("insert", 0, -n),
+                ("set", 0, str(n)),
+                ("get", 0),
+                ("index", n),
+                ("slice",),
+            ],
+        ),
+        (
+            "counter_map",
+            [
+                *whole,
+                ("set", key, few),
+                ("add_many", dict.fromkeys(keys, few - 1)),
+                ("get_many", keys),
+                ("remove_zeros",),
+                ("total",),
+                ("items",),
+                ("most_common",),
+            ],
+        ),
         ("multimap", [*whole, ("put", key, n), ("put", "a", few), ("count", key), ("keys",), ("items",)]),
         ("tree", [*whole, ("create", f"/{key}", n), ("create", "/c", n), ("children", "/"), ("nodes",)]),
-        ("log", [
-            ("append", n), ("append", -n), ("trim", few), ("size",), ("save", key, few), ("saved", key),
-            ("forget", key), ("consumers",),
-        ]),
+        (
+            "log",
+            [
+                ("append", n),
+                ("append", -n),
+                ("trim", few),
+                ("size",),
+                ("save", key, few),
+                ("saved", key),
+                ("forget", key),
+                ("consumers",),
+            ],
+        ),
         ("kv", [*whole, ("put", key, n), ("get", key)]),
         ("id_generator", [("take", few + 1), ("last",)]),
         ("value", [("set", n), ("set", -n), ("unset",), ("listed",)]),

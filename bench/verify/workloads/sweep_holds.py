@@ -54,9 +54,9 @@ class _Turn:
 
     async def together(self, handle: Any, *scripts: Script) -> None:
         turn = partial(_Turn, self._client, self.runtime, self._kind, self._name)
-        await self.runtime.together([
-            partial(turn(f"{self.label}.{at}").run, script, handle) for at, script in enumerate(scripts)
-        ])
+        await self.runtime.together(
+            [partial(turn(f"{self.label}.{at}").run, script, handle) for at, script in enumerate(scripts)]
+        )
 
     async def release(self, held: Held) -> None:
         op = "resign" if self._kind == "election" else "release"
@@ -205,7 +205,8 @@ async def _work_queue(turn: _Turn, queue: Any) -> None:
         *(partial(call, op) for op in ("limits", "stats", "tasks", "dead_letters")),
         *(partial(call, op, random.randint(1, ids[-1])) for op in ("get", "retry", "remove")),
         *(partial(turn.call, task, "extend", TTL_SECONDS) for task in tasks[-1:]),
-        partial(call, "clear", waiting_only=random.random() < 0.5), complete,
+        partial(call, "clear", waiting_only=random.random() < 0.5),
+        complete,
     ]
     if tasks:
         await turn.call(tasks.pop(0), "fail", random.choice((None, 0, TTL_SECONDS - 1)))

@@ -120,12 +120,19 @@ class TransactionWorkload(Workload):
         key, new, seen = random.choice(KEYS), self._fresh(), self._seen
         had = seen.get(STOCK, 0)
         changes: list[Spelled] = [
-            [*STOCK, "add", random.randint(1, 9)], [*STOCK, "compare_and_set", had, had - 1],
-            [*STATE, "set", new], [*STATE, "compare_and_set", seen.get(STATE, "none"), new],
-            [*ORDERS, "put", key, new], [*ORDERS, "put_if_absent", key, new], [*ORDERS, "remove", key],
+            [*STOCK, "add", random.randint(1, 9)],
+            [*STOCK, "compare_and_set", had, had - 1],
+            [*STATE, "set", new],
+            [*STATE, "compare_and_set", seen.get(STATE, "none"), new],
+            [*ORDERS, "put", key, new],
+            [*ORDERS, "put_if_absent", key, new],
+            [*ORDERS, "remove", key],
             [*ORDERS, "compare_and_set", key, seen.get((*ORDERS, key), "none"), new],
-            [*TAGS, "add", key], [*TAGS, "remove", key],
-            [*JOBS, "offer", new], [*JOBS, "poll"], [*JOBS, "poll"],
+            [*TAGS, "add", key],
+            [*TAGS, "remove", key],
+            [*JOBS, "offer", new],
+            [*JOBS, "poll"],
+            [*JOBS, "poll"],
         ]
         return random.choice(changes)
 
@@ -139,7 +146,8 @@ class TransactionWorkload(Workload):
 
         outcome: Outcome = await (
             client.record("together", self.name, op, [steps], make)
-            if isinstance(client, RecordingClient) else make()
+            if isinstance(client, RecordingClient)
+            else make()
         )
         self._note(op, steps, outcome)
         return outcome
@@ -204,8 +212,13 @@ class TransactionWorkload(Workload):
 
 def _reads() -> list[Spelled]:
     return [
-        [*STOCK, "get"], [*STATE, "get"], [*JOBS, "peek"], [*JOBS, "size"], [*AUDIT, "size"],
-        *([*ORDERS, "get", key] for key in KEYS), *([*TAGS, "contains", key] for key in KEYS),
+        [*STOCK, "get"],
+        [*STATE, "get"],
+        [*JOBS, "peek"],
+        [*JOBS, "size"],
+        [*AUDIT, "size"],
+        *([*ORDERS, "get", key] for key in KEYS),
+        *([*TAGS, "contains", key] for key in KEYS),
     ]
 
 

@@ -109,9 +109,7 @@ class WatchWorkload(Workload):
         if revision is not None:
             self._put[value] = key, revision
 
-    async def _watch(
-        self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None
-    ) -> None:
+    async def _watch(self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None) -> None:
         """Runs the watcher until its position covers ``until``; None: for ever."""
         while True:
             buffer_bytes = runtime.random.choice(BUFFERS)

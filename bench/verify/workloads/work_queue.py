@@ -76,7 +76,8 @@ class WorkQueueWorkload(Workload):
         priority, delay = runtime.random.choice((0, 0, 0, -3, 5)), runtime.random.choice((0, 0, 0, 0.3, 2.0))
         queue = client.work_queue(self.name)
         id = await attempt(
-            runtime, runtime.random.choice(LIMITS_MS),
+            runtime,
+            runtime.random.choice(LIMITS_MS),
             lambda: queue.submit(runtime.now_ms(), priority=priority, delay=delay),
         )
         if id is not None:

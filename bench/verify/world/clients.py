@@ -44,8 +44,16 @@ class SimClient(Openers):
     """A client with an identity and a session of its own."""
 
     def __init__(
-        self, *, number: int, heap: Heap, trace: Trace, seed: Seed, cluster: Addresses,
-        listeners: dict[NodeId, Listener], timeout_ms: int, addresses: Sequence[str] | None = None,
+        self,
+        *,
+        number: int,
+        heap: Heap,
+        trace: Trace,
+        seed: Seed,
+        cluster: Addresses,
+        listeners: dict[NodeId, Listener],
+        timeout_ms: int,
+        addresses: Sequence[str] | None = None,
         history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:
         """``addresses`` of nodes to begin with; None: drawn by the seed. ``history``: the recorder of calls,
@@ -66,7 +74,10 @@ class SimClient(Openers):
         identity = random.randbytes(16)
         self._given: Final = addresses or random.sample(known, random.randint(1, len(known)))
         self.core: Final = SessionCore(
-            identity, self._given, seed.stream(f"session/{number}"), name=self._who,
+            identity,
+            self._given,
+            seed.stream(f"session/{number}"),
+            name=self._who,
             settings=SessionSettings(timeout_ms=timeout_ms),
         )
         port = SimPort(self)
@@ -228,7 +239,8 @@ class SimClient(Openers):
         now = self.now_ms()
         groups = "; ".join(
             f"g{group} {one.state.value} number {one.number}"
-            for group, session in sorted(self.core.groups.items()) for one in session.registrations()
+            for group, session in sorted(self.core.groups.items())
+            for one in session.registrations()
         )
         tasks = sum(not task.is_done for task in self._counted)
         return f"c{self.number}: {self.core.state(now)}, {len(self._wires)} wires, {tasks} tasks; {groups}"

@@ -39,8 +39,16 @@ class Cluster(Hosts[bytes, SimNode]):
     """Nodes with their disks and clocks, and the network between them. Faults act on it."""
 
     def __init__(
-        self, heap: Heap, trace: Trace, seed: Seed, *, nodes: int, groups: int, replicas: int,
-        release: Levels = OWN_LEVELS, machines: Mapping[str, Sequence[int]] | None = None,
+        self,
+        heap: Heap,
+        trace: Trace,
+        seed: Seed,
+        *,
+        nodes: int,
+        groups: int,
+        replicas: int,
+        release: Levels = OWN_LEVELS,
+        machines: Mapping[str, Sequence[int]] | None = None,
         ordering: str = RAFT,
     ) -> None:
         """``release``: the levels that the nodes know at first. ``machines``: the versions of users' state
@@ -99,10 +107,21 @@ class Cluster(Hosts[bytes, SimNode]):
 
     def _boot(self, node: NodeId) -> SimNode:
         return SimNode(
-            node=node, boot=self.boots, heap=self.heap, trace=self.trace, seed=self.seed,
-            disk=self.disks[node], clock=self.clocks[node], network=self.network, ledgers=self.ledgers,
-            sync_ms=self.sync_ms[node], failed=self._sync_failed, settings=self.settings,
-            failpoints=self.failpoints, died=self._died, releases=self.releases,
+            node=node,
+            boot=self.boots,
+            heap=self.heap,
+            trace=self.trace,
+            seed=self.seed,
+            disk=self.disks[node],
+            clock=self.clocks[node],
+            network=self.network,
+            ledgers=self.ledgers,
+            sync_ms=self.sync_ms[node],
+            failed=self._sync_failed,
+            settings=self.settings,
+            failpoints=self.failpoints,
+            died=self._died,
+            releases=self.releases,
         )
 
     def listener(self, node: NodeId) -> Listener:
@@ -118,8 +137,10 @@ class Cluster(Hosts[bytes, SimNode]):
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
         led = [
-            (node, driver) for _, node in sorted(self.up.items())
-            for _, driver in sorted(node.engine.groups.items()) if driver.leads
+            (node, driver)
+            for _, node in sorted(self.up.items())
+            for _, driver in sorted(node.engine.groups.items())
+            if driver.leads
         ]
         if not led:
             return None
@@ -324,13 +345,20 @@ def _settings(random: Random, quiesces: bool) -> EngineSettings:
         return EngineSettings(raft=Config(quiesces=quiesces))
     return EngineSettings(
         raft=Config(tail_bytes_max=random.choice((1, 2000, 1 << 20)), quiesces=quiesces),
-        flush_interval_ms=100, flush_slice_bytes=1,
-        log_cut_interval_ms=random.choice((20, 200)), log_tail_entries=random.choice((0, 3, 30)),
-        log_tail_bytes=random.choice((100, 10_000)), log_held_bytes=random.choice((2000, 1 << 20)),
-        snapshot_part_bytes=random.choice((2000, 40_000)), snapshot_window_bytes=random.choice((1, 30_000)),
-        balance_interval_ms=random.choice((100, 1000)), balance_up_ms=random.choice((300, 3000)),
-        snapshot_bytes_a_second=random.choice((1 << 23, 1 << 27)), snapshots_sent_max=random.choice((1, 4)),
-        snapshots_received_max=random.choice((1, 4)), snapshot_silence_ms=random.choice((800, 5000)),
+        flush_interval_ms=100,
+        flush_slice_bytes=1,
+        log_cut_interval_ms=random.choice((20, 200)),
+        log_tail_entries=random.choice((0, 3, 30)),
+        log_tail_bytes=random.choice((100, 10_000)),
+        log_held_bytes=random.choice((2000, 1 << 20)),
+        snapshot_part_bytes=random.choice((2000, 40_000)),
+        snapshot_window_bytes=random.choice((1, 30_000)),
+        balance_interval_ms=random.choice((100, 1000)),
+        balance_up_ms=random.choice((300, 3000)),
+        snapshot_bytes_a_second=random.choice((1 << 23, 1 << 27)),
+        snapshots_sent_max=random.choice((1, 4)),
+        snapshots_received_max=random.choice((1, 4)),
+        snapshot_silence_ms=random.choice((800, 5000)),
         apply_bytes=random.choice((1, 2000, 1 << 16)),
         answers_early=random.choice((1, 2, 64)),
     )

@@ -34,8 +34,18 @@ class SimBatch:
     """The writes of one round, recorded so that they can be applied to several images."""
 
     __slots__ = (
-        "_rows", "appends", "applies", "creates", "cuts", "destroys", "drops", "epochs", "hard_states",
-        "round_number", "spans", "switches",
+        "_rows",
+        "appends",
+        "applies",
+        "creates",
+        "cuts",
+        "destroys",
+        "drops",
+        "epochs",
+        "hard_states",
+        "round_number",
+        "spans",
+        "switches",
     )
 
     def __init__(self, round_number: int) -> None:
@@ -58,8 +68,17 @@ class SimBatch:
     @property
     def is_empty(self) -> bool:
         return not (
-            self.appends or self.hard_states or self._rows[-1] or self.spans or self.applies or self.creates
-            or self.cuts or self.epochs or self.drops or self.switches or self.destroys
+            self.appends
+            or self.hard_states
+            or self._rows[-1]
+            or self.spans
+            or self.applies
+            or self.creates
+            or self.cuts
+            or self.epochs
+            or self.drops
+            or self.switches
+            or self.destroys
         )
 
     @property
@@ -193,8 +212,17 @@ class Disk:
     """The durable image and the batches written since, in order. Both survive the process."""
 
     __slots__ = (
-        "_rows_behind", "_stalled", "_waiting", "damaged", "durable", "live", "notes", "pending", "refusing",
-        "sync_fails", "written",
+        "_rows_behind",
+        "_stalled",
+        "_waiting",
+        "damaged",
+        "durable",
+        "live",
+        "notes",
+        "pending",
+        "refusing",
+        "sync_fails",
+        "written",
     )
 
     def __init__(self) -> None:
@@ -318,8 +346,11 @@ class SimStore:
         image = self._disk.live
         return [
             StoredReplica(
-                identity=stored.identity, membership=image.applied[group][1],
-                hard_state=image.hard_states[group], applied=image.applied[group][0], epoch=stored.epoch,
+                identity=stored.identity,
+                membership=image.applied[group][1],
+                hard_state=image.hard_states[group],
+                applied=image.applied[group][0],
+                epoch=stored.epoch,
                 epoch_used=image.epochs_used.get(group, 0),
             )
             for group, stored in sorted(image.replicas.items())
@@ -343,12 +374,26 @@ class SimSyncer:
     what was written when it began. ``failed`` is called if a sync fails; no sync follows."""
 
     __slots__ = (
-        "_disk", "_done", "_failed", "_heap", "_random", "_running", "_stopped", "_wanted", "delay_ms",
+        "_disk",
+        "_done",
+        "_failed",
+        "_heap",
+        "_random",
+        "_running",
+        "_stopped",
+        "_wanted",
+        "delay_ms",
     )
 
     def __init__(
-        self, heap: Heap, disk: Disk, random: Random, *, done: Callable[[int], None],
-        failed: Callable[[], None], delay_ms: tuple[int, int],
+        self,
+        heap: Heap,
+        disk: Disk,
+        random: Random,
+        *,
+        done: Callable[[int], None],
+        failed: Callable[[], None],
+        delay_ms: tuple[int, int],
     ) -> None:
         self._heap = heap
         self._disk = disk

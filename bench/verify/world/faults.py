@@ -93,10 +93,14 @@ def _ring(random: Random, nodes: Nodes) -> Details:
     count = len(order)
     if count == 3:
         return {"pairs": [(order[at], order[(at + 1) % 3]) for at in range(3)]}
-    return {"pairs": [
-        (order[a], order[b]) for a in range(count) for b in range(count)
-        if a != b and (a - b) % count not in (1, count - 1)
-    ]}
+    return {
+        "pairs": [
+            (order[a], order[b])
+            for a in range(count)
+            for b in range(count)
+            if a != b and (a - b) % count not in (1, count - 1)
+        ]
+    }
 
 
 def _flapping(random: Random, nodes: Nodes) -> Details:
@@ -110,8 +114,10 @@ def _clog(random: Random, nodes: Nodes) -> Details:
 
 def _weather(random: Random, nodes: Nodes) -> Details:
     return {
-        "delay_ms": random.choice((3, 20, 200)), "drop": random.choice((0, 10, 100, 300)),
-        "double": random.choice((0, 30, 200)), "overtake": random.choice((0, 30, 200)),
+        "delay_ms": random.choice((3, 20, 200)),
+        "drop": random.choice((0, 10, 100, 300)),
+        "double": random.choice((0, 30, 200)),
+        "overtake": random.choice((0, 30, 200)),
         "reset": random.choice((0, 0, 2, 20)),
     }
 

@@ -177,7 +177,14 @@ class Image:
     """The content of a store."""
 
     __slots__ = (
-        "applied", "epochs_used", "hard_states", "last_round", "logs", "replicas", "rows", "tombstones",
+        "applied",
+        "epochs_used",
+        "hard_states",
+        "last_round",
+        "logs",
+        "replicas",
+        "rows",
+        "tombstones",
     )
 
     def __init__(self) -> None:

@@ -41,7 +41,10 @@ from quorate.raftgroup.types import (
 )
 
 _WITHOUT_PROMISE: Final = (
-    MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.SUSPECT, MessageKind.SUSPECT_REPLY,
+    MessageKind.PRE_VOTE,
+    MessageKind.PRE_VOTE_REPLY,
+    MessageKind.SUSPECT,
+    MessageKind.SUSPECT_REPLY,
 )
 _EITHER: Final = -1
 """The digest of an entry that was cut away before it was known whether a no-op has replaced it."""
@@ -226,7 +229,8 @@ class GroupChecks:
         """Checks that a committed entry is durable on majorities of a membership that was in force since the
         entry ``applied``: other replicas may have applied later ones."""
         kept = {
-            disk.durable.replicas[self.group].identity.replica: True for disk in self._disks
+            disk.durable.replicas[self.group].identity.replica: True
+            for disk in self._disks
             if self.group in disk.durable.replicas and _keeps(disk.durable.log(self.group), entry)
         }
         for index, membership in reversed(self.memberships):
@@ -340,7 +344,8 @@ def quorums_overlap(one: Membership, other: Membership) -> bool:
     return not any(
         joint_vote(one, dict.fromkeys(side, True)) == Vote.WON
         and joint_vote(other, {voter: True for voter in voters if voter not in side}) == Vote.WON
-        for size in range(1, len(voters)) for side in combinations(voters, size)
+        for size in range(1, len(voters))
+        for side in combinations(voters, size)
     )
 
 

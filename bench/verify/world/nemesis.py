@@ -22,7 +22,10 @@ QUIET_MS: Final = (500, 2000)
 
 
 def draw_plan(
-    random: Random, nodes: Sequence[NodeId], kinds: Sequence[str], until_ms: int,
+    random: Random,
+    nodes: Sequence[NodeId],
+    kinds: Sequence[str],
+    until_ms: int,
     known: Mapping[str, Kind] = KINDS,
 ) -> Plan:
     """Draws faults that begin before ``until_ms``: often of a few of the ``kinds``, sometimes of all.
@@ -47,9 +50,7 @@ def draw_plan(
 class Nemesis:
     """Injects the faults of a plan."""
 
-    def __init__(
-        self, heap: Heap, target: Target, plan: Plan, known: Mapping[str, Kind] = KINDS
-    ) -> None:
+    def __init__(self, heap: Heap, target: Target, plan: Plan, known: Mapping[str, Kind] = KINDS) -> None:
         self._heap = heap
         self._target = target
         self._kinds = known

@@ -85,9 +85,22 @@ class SimNode:
     """One boot of a node."""
 
     def __init__(
-        self, *, node: NodeId, boot: int, heap: Heap, trace: Trace, seed: Seed, disk: Disk, clock: Clock,
-        network: Network[bytes], ledgers: Ledgers, sync_ms: tuple[int, int], failed: Callable[[NodeId], None],
-        settings: EngineSettings, failpoints: Failpoints, died: Callable[[NodeId, str], None],
+        self,
+        *,
+        node: NodeId,
+        boot: int,
+        heap: Heap,
+        trace: Trace,
+        seed: Seed,
+        disk: Disk,
+        clock: Clock,
+        network: Network[bytes],
+        ledgers: Ledgers,
+        sync_ms: tuple[int, int],
+        failed: Callable[[NodeId], None],
+        settings: EngineSettings,
+        failpoints: Failpoints,
+        died: Callable[[NodeId, str], None],
         releases: Mapping[NodeId, Levels],
     ) -> None:
         """``failed`` must stop the node after a failed sync, and ``died`` after a failpoint."""
@@ -121,7 +134,10 @@ class SimNode:
         random: Random = seed.stream(f"engine/{node}/{boot}")
         self.store = SimStore(disk, self._wrote, partial(self._passes, "before_write"))
         self.syncer = SimSyncer(
-            heap, disk, seed.stream(f"sync/{node}/{boot}"), failed=lambda: failed(node),
+            heap,
+            disk,
+            seed.stream(f"sync/{node}/{boot}"),
+            failed=lambda: failed(node),
             done=lambda round_number: self.run(partial(self._on_synced, round_number)),
             delay_ms=sync_ms,
         )
@@ -189,9 +205,7 @@ class SimNode:
 
     def _heard(self, node: NodeId, sections: Sequence[bytes]) -> None:
         payload = b"".join(sections)
-        self._trace(
-            self._who, f"hears n{node}: {len(sections)} sections, {xxh3_64_intdigest(payload):016x}"
-        )
+        self._trace(self._who, f"hears n{node}: {len(sections)} sections, {xxh3_64_intdigest(payload):016x}")
         if not self._release.is_newest:
             self._release.check_sections(sections)
         self.engine.peer_sections(node, payload)
@@ -270,8 +284,11 @@ class SimNode:
         self._ledgers.wrote(self.disk.live, batch)
         self._passes("after_write")
         for point, is_there in (
-            ("vote_written", batch.hard_states), ("entries_written", batch.appends),
-            ("flush", batch.applies), ("log_cut", batch.cuts), ("snapshot_staged", batch.epochs),
+            ("vote_written", batch.hard_states),
+            ("entries_written", batch.appends),
+            ("flush", batch.applies),
+            ("log_cut", batch.cuts),
+            ("snapshot_staged", batch.epochs),
             ("snapshot_installed", batch.switches),
         ):
             if is_there:
@@ -286,15 +303,18 @@ class SimNode:
                 self._promised(group, message)
 
     def _promised(self, group: GroupId, message: Message) -> None:
-        self._ledgers.of(group).sent(
-            message, self.disk.durable, self.disk.live, settled=self.store.settled
-        )
+        self._ledgers.of(group).sent(message, self.disk.durable, self.disk.live, settled=self.store.settled)
 
     def _check(self) -> None:
         for group, driver in self.engine.groups.items():
             replica = driver.replica
             now = (
-                replica.term, replica.role, replica.commit, replica.applied, replica.last_index, replica.id,
+                replica.term,
+                replica.role,
+                replica.commit,
+                replica.applied,
+                replica.last_index,
+                replica.id,
             )
             before = self._seen.get(group)
             if now != before:

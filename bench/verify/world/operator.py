@@ -117,8 +117,13 @@ class Operator:
     def change(self, kind: str, pick: int) -> None:
         """Adds a change to the queue of changes. ``pick`` chooses nodes, groups and slots."""
         works: dict[str, Callable[[int], Work]] = {
-            "join": self._join, "leave": self._leave, "lose": self._lose, "move": self._move,
-            "new_group": self._new_group, "merge": self._merge, "upgrade": self._install,
+            "join": self._join,
+            "leave": self._leave,
+            "lose": self._lose,
+            "move": self._move,
+            "new_group": self._new_group,
+            "merge": self._merge,
+            "upgrade": self._install,
         }
         if not self.done and not self._waiting:
             self._add("prepare", self._prepare(pick))
@@ -283,7 +288,8 @@ class Operator:
             )
             for group in groups:
                 others = [
-                    other for other in _active(state)
+                    other
+                    for other in _active(state)
                     if group == SYSTEM_GROUP or other not in _nodes(state.placements[group])
                 ]
                 yield from self._replace(group, node, self._random.choice(others) if others else None)
@@ -389,5 +395,6 @@ def _can_spare(state: ClusterState, node: NodeId) -> bool:
     """Whether all data of a node is on a majority without it."""
     return all(
         sum(one.role == ReplicaRole.VOTER for one in placed) >= 3
-        for placed in state.placements.values() if node in _nodes(placed)
+        for placed in state.placements.values()
+        if node in _nodes(placed)
     )

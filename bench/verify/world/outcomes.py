@@ -70,8 +70,13 @@ class Outcome:
 
 
 def play(
-    number: int, setting: Setting, *, echo: Callable[[str], None] | None = None, plan: Plan | None = None,
-    twice: bool = False, history: list[str] | None = None,
+    number: int,
+    setting: Setting,
+    *,
+    echo: Callable[[str], None] | None = None,
+    plan: Plan | None = None,
+    twice: bool = False,
+    history: list[str] | None = None,
 ) -> Outcome:
     """Runs a seed and judges its history. ``twice``: runs it again; a different trace is a violation, too.
     ``history`` receives the lines of the history."""

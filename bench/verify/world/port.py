@@ -43,8 +43,8 @@ class Owner(Protocol):
 
 
 class SimLease:
-    """The lease that covers a partition, judged by the client's clock. It runs on when the client is paused.
-    """
+    """The lease that covers a partition, judged by the client's clock. It runs on when the client is
+    paused."""
 
     __slots__ = ("_lease", "_owner")
 
@@ -144,15 +144,30 @@ class SimPort:
         self.gathering: Final = Gathering()
 
     async def command(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        deferred: bool = False,
+        carry_on: bool = False,
     ) -> Answer:
         if self.gathering.step is not None:
             return await self.gathering.step.command(ref, op, args, body, deferred)
         pause = Future()
         owner = self._owner
         call = owner.core.command(
-            owner.now_ms(), ref, op, args, body, key=key, partition=partition, deferred=deferred,
+            owner.now_ms(),
+            ref,
+            op,
+            args,
+            body,
+            key=key,
+            partition=partition,
+            deferred=deferred,
             carry_on=carry_on,
             token=pause,
         )
@@ -176,8 +191,15 @@ class SimPort:
         return answer
 
     async def query(
-        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
-        partition: int | None = None, read: ReadLevel | None = None,
+        self,
+        ref: Reference,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        *,
+        key: bytes | None = None,
+        partition: int | None = None,
+        read: ReadLevel | None = None,
     ) -> Answer | None:
         if self.gathering.step is not None:
             return await self.gathering.step.query(ref, op, args, body)
@@ -189,12 +211,24 @@ class SimPort:
         return await self._outcome(call, pause)
 
     def watch(
-        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
-        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        self,
+        ref: Reference,
+        *,
+        after: Position | None = None,
+        key: bytes | None = None,
+        prefix: bytes | None = None,
+        previous: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> WatchPort:
         return SimWatch(
-            self._owner, ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
+            self._owner,
+            ref,
+            after=after,
+            key=key,
+            prefix=prefix,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

@@ -49,17 +49,21 @@ from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.records import SYSTEM_ID, SystemOp
 
 _RECORDS: Final = dict.fromkeys(range(Kind.COMMAND, Kind.MOVE), LEVEL_MIN) | {
-    Kind.MOVE: LEVEL_OF_CHANGES, Kind.COMPARE: LEVEL_OF_MACHINES,
+    Kind.MOVE: LEVEL_OF_CHANGES,
+    Kind.COMPARE: LEVEL_OF_MACHINES,
 }
 _SYSTEM_OPERATIONS: Final = {
-    SystemOp.FOUND: LEVEL_MIN, SystemOp.NODE: LEVEL_MIN,
+    SystemOp.FOUND: LEVEL_MIN,
+    SystemOp.NODE: LEVEL_MIN,
     **dict.fromkeys(range(SystemOp.ADMIT, SystemOp.RECOVER + 1), LEVEL_OF_CHANGES),
     SystemOp.ACCESS: LEVEL_OF_ACCESS,
 }
 _SECTIONS: Final = {
     **dict.fromkeys(range(SectionKind.RAFT, SectionKind.ADMIN_REPLY + 1), LEVEL_MIN),
-    SectionKind.REPORT_ASK: LEVEL_OF_CHANGES, SectionKind.REPORT: LEVEL_OF_CHANGES,
-    SectionKind.TRACES: LEVEL_OF_TRACES, SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
+    SectionKind.REPORT_ASK: LEVEL_OF_CHANGES,
+    SectionKind.REPORT: LEVEL_OF_CHANGES,
+    SectionKind.TRACES: LEVEL_OF_TRACES,
+    SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
 }
 _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
     HOST_ID: {

@@ -49,8 +49,12 @@ class World:
     ``history`` gets each line of the history, see ``quorate.bench.verify.checker.record``."""
 
     def __init__(
-        self, number: int, setting: Setting, echo: Callable[[str], None] | None = None,
-        plan: Plan | None = None, history: Callable[[str], object] | None = None,
+        self,
+        number: int,
+        setting: Setting,
+        echo: Callable[[str], None] | None = None,
+        plan: Plan | None = None,
+        history: Callable[[str], object] | None = None,
     ) -> None:
         self.setting: Final = setting
         self.seed: Final = Seed(number)
@@ -129,13 +133,24 @@ class World:
         machines = {"Tally": [1]} if "machine" in setting.workloads else {}
         if setting.backend == POSTGRES:
             return DatabaseCluster(
-                self.heap, self.trace, self.seed, processes=setting.nodes, groups=setting.groups,
+                self.heap,
+                self.trace,
+                self.seed,
+                processes=setting.nodes,
+                groups=setting.groups,
                 settings=draw_roles(self.seed.stream("roles"), ASYNC_FAILOVER not in setting.faults),
-                ballast_bytes=self.seed.stream("ballast").choice(BALLASTS), machines=machines,
+                ballast_bytes=self.seed.stream("ballast").choice(BALLASTS),
+                machines=machines,
             )
         cluster = Cluster(
-            self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
-            replicas=setting.replicas, release=self._draw_release(), machines=machines,
+            self.heap,
+            self.trace,
+            self.seed,
+            nodes=setting.nodes,
+            groups=setting.groups,
+            replicas=setting.replicas,
+            release=self._draw_release(),
+            machines=machines,
             ordering=setting.backend,
         )
         cluster.retired = self._node_retired
@@ -162,8 +177,14 @@ class World:
                 plan.append(Fault(at_ms, kind, 0, KINDS[kind].draw(random, nodes)))
         if UPGRADE in kinds:
             random = self.seed.stream("upgrade")
-            plan.append(Fault(random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms)), UPGRADE, 0,
-                              KINDS[UPGRADE].draw(random, nodes)))
+            plan.append(
+                Fault(
+                    random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms)),
+                    UPGRADE,
+                    0,
+                    KINDS[UPGRADE].draw(random, nodes),
+                )
+            )
         return tuple(sorted(plan, key=lambda fault: fault.at_ms))
 
     # --- Phases -------------------------------------------------------------------------------------
@@ -229,8 +250,13 @@ class World:
         self._made += 1
         needs_all = self.setting.backend == POSTGRES  # The shard map names no standbys.
         client = SimClient(
-            number=self._made, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
-            listeners=self._listeners, timeout_ms=self._timeout_ms,
+            number=self._made,
+            heap=self.heap,
+            trace=self.trace,
+            seed=self.seed,
+            cluster=self.cluster,
+            listeners=self._listeners,
+            timeout_ms=self._timeout_ms,
             addresses=list(self.cluster.addresses) if needs_all else None,
             history=None if self._recorder is None else (self._recorder, self._recorded),
         )
@@ -360,7 +386,9 @@ class World:
 
 
 def run_seed(
-    number: int, setting: Setting | None = None, echo: Callable[[str], None] | None = None,
+    number: int,
+    setting: Setting | None = None,
+    echo: Callable[[str], None] | None = None,
     plan: Plan | None = None,
 ) -> World:
     """Runs a seed. Raises one of ``VIOLATIONS`` if something does not hold."""

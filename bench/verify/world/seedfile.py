@@ -40,8 +40,13 @@ class SeedFile:
     def encode(self) -> str:
         """The file's text."""
         head = {
-            "format": FORMAT, "version": VERSION, "product": self.product, "seed": self.number,
-            "setting": self.setting.as_plain(), "digest": self.digest, "violation": self.violation,
+            "format": FORMAT,
+            "version": VERSION,
+            "product": self.product,
+            "seed": self.number,
+            "setting": self.setting.as_plain(),
+            "digest": self.digest,
+            "violation": self.violation,
         }
         faults = [
             json.dumps({"at_ms": one.at_ms, "kind": one.kind, "last_ms": one.last_ms, **one.details})
@@ -69,8 +74,12 @@ def decode(text: str) -> SeedFile:
         plan = tuple(_fault(one, BACKENDS[setting.backend]) for one in _typed(plain, "faults", list))
         _check_nodes(plan, setting.nodes)
         return SeedFile(
-            _typed(plain, "product", str), _typed(plain, "seed", int), setting, plan=plan,
-            digest=_typed(plain, "digest", str), violation=plain.get("violation"),
+            _typed(plain, "product", str),
+            _typed(plain, "seed", int),
+            setting,
+            plan=plan,
+            digest=_typed(plain, "digest", str),
+            violation=plain.get("violation"),
         )
     except KeyError as error:
         raise SeedFileError(f"{error.args[0]!r} is missing") from None

@@ -15,23 +15,59 @@ from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 
 POSTGRES: Final = "postgres"
 BACKENDS: Final[Mapping[str, Mapping[str, Kind]]] = {
-    RAFT: KINDS, NOPAXOS: {name: kind for name, kind in KINDS.items() if name != UPGRADE},
+    RAFT: KINDS,
+    NOPAXOS: {name: kind for name, kind in KINDS.items() if name != UPGRADE},
     POSTGRES: DATABASE_KINDS,
 }
 """The kinds of faults of each back end."""
-TIMED: Final = frozenset({
-    "lock", "election", "key", "presence", "reads", "semaphore", "read_write_lock", "group", "barrier",
-    "kv-lease", "etcd-lease",
-})
+TIMED: Final = frozenset(
+    {
+        "lock",
+        "election",
+        "key",
+        "presence",
+        "reads",
+        "semaphore",
+        "read_write_lock",
+        "group",
+        "barrier",
+        "kv-lease",
+        "etcd-lease",
+    }
+)
 """Workloads whose checks rely on clocks. They cannot run with clocks that jump."""
-EVER_KNOWN: Final = frozenset({
-    "bounded", "conditions", "counter", "election", "key", "list", "lock", "names", "presence", "queue",
-    "reads", "register", "set", "together", "value", "watch", "watch-log", "watch-log-pinned",
-})
+EVER_KNOWN: Final = frozenset(
+    {
+        "bounded",
+        "conditions",
+        "counter",
+        "election",
+        "key",
+        "list",
+        "lock",
+        "names",
+        "presence",
+        "queue",
+        "reads",
+        "register",
+        "set",
+        "together",
+        "value",
+        "watch",
+        "watch-log",
+        "watch-log-pinned",
+    }
+)
 """Workloads that hold with every release. Only they run where nodes begin with an older one."""
 SIZES: Final = {
-    "nodes": (1, 9), "groups": (1, 64), "replicas": (1, 9), "clients": (0, 100), "callers": (0, 100),
-    "names": (0, 20_000), "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
+    "nodes": (1, 9),
+    "groups": (1, 64),
+    "replicas": (1, 9),
+    "clients": (0, 100),
+    "callers": (0, 100),
+    "names": (0, 20_000),
+    "fault_ms": (0, 3_600_000),
+    "heal_ms": (1, 3_600_000),
 }
 """The lowest and highest value of each number."""
 
@@ -78,9 +114,14 @@ class Setting:
         if EVER_KNOWN.issuperset(workloads) and Seed(number).stream("releases").random() < 0.3:
             faults.add(UPGRADE)
         setting = cls(
-            nodes=nodes, groups=random.choice((1, 2, 3)), replicas=random.choice((3, nodes)),
-            clients=random.randint(2, 5), callers=random.choice((1, 2, 3)), workloads=workloads,
-            fault_ms=random.choice((3000, 8000)), faults=tuple(sorted(faults)),
+            nodes=nodes,
+            groups=random.choice((1, 2, 3)),
+            replicas=random.choice((3, nodes)),
+            clients=random.randint(2, 5),
+            callers=random.choice((1, 2, 3)),
+            workloads=workloads,
+            fault_ms=random.choice((3000, 8000)),
+            faults=tuple(sorted(faults)),
         )
         if backend == RAFT:
             return setting
@@ -89,9 +130,13 @@ class Setting:
         # Takeovers take seconds. Without asynchronous failovers, the processes are told that none loses data.
         left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())
         return replace(
-            setting, backend=backend, nodes=random.choice((2, 3)), replicas=1,
+            setting,
+            backend=backend,
+            nodes=random.choice((2, 3)),
+            replicas=1,
             heal_ms=300_000,  # Bursts can fill a queue that one client takes minutes to read.
-            fault_ms=random.choice((6000, 12_000)), faults=tuple(sorted(DATABASE_KINDS.keys() - left_out)),
+            fault_ms=random.choice((6000, 12_000)),
+            faults=tuple(sorted(DATABASE_KINDS.keys() - left_out)),
         )
 
     def as_plain(self) -> dict[str, Any]:

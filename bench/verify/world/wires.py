@@ -192,8 +192,8 @@ class Listener:
                 shard_map = engine.shard_map
                 if shard_map is None:
                     raise InvariantViolation("a node forgot the shard map")
-                is_plain = (
-                    wire.client.number % PLAIN_CLIENTS == 0 or not self.node.levels.know(LEVEL_OF_CHANGES)
+                is_plain = wire.client.number % PLAIN_CLIENTS == 0 or not self.node.levels.know(
+                    LEVEL_OF_CHANGES
                 )
                 welcome = Welcome(
                     VERSION,

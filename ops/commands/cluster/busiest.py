@@ -85,7 +85,11 @@ def _most(by_node: Iterable[Iterable[Row]], limit: int) -> list[Any]:
 def _of_primitive(what: str, one: BusyPrimitive) -> Row:
     namespace, name = one["name"] or (None, None)
     return {
-        "what": what, "calls_s": one["calls_s"], "name": name, "type": one["type"], "key": one["key"] or None,
+        "what": what,
+        "calls_s": one["calls_s"],
+        "name": name,
+        "type": one["type"],
+        "key": one["key"] or None,
         "namespace": namespace,
     }
 

@@ -79,8 +79,13 @@ def _slots_rest(cluster: Cluster) -> bool:
 
 
 async def run_change(
-    common: CommonOptions, operation: str, arguments: Sequence[int], *, background: bool,
-    unfinished: str = UNFINISHED_MOVES, wait: Callable[[Client], Awaitable[None]] = until_slots_rest,
+    common: CommonOptions,
+    operation: str,
+    arguments: Sequence[int],
+    *,
+    background: bool,
+    unfinished: str = UNFINISHED_MOVES,
+    wait: Callable[[Client], Awaitable[None]] = until_slots_rest,
 ) -> int:
     """Begins a change, waits for its end unless ``background``, and prints the cluster's answer. Says
     ``unfinished`` if the command ends before the change does."""

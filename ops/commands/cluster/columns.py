@@ -29,13 +29,20 @@ def moment(since_1970_s: float | None) -> str:
 
 
 PROCESSES: Final = (
-    Column("name", title="process"), Column("address"), Column("state", title="role"),
-    Column("lag_s", seconds, "lag"), Column("release", lambda release: release or "-"), Column("level"),
+    Column("name", title="process"),
+    Column("address"),
+    Column("state", title="role"),
+    Column("lag_s", seconds, "lag"),
+    Column("release", lambda release: release or "-"),
+    Column("level"),
 )
 _DATABASE: Final = (
-    Column("server", title="database"), Column("schema"), Column("journal_bytes", size, "journal"),
+    Column("server", title="database"),
+    Column("schema"),
+    Column("journal_bytes", size, "journal"),
     Column("copy_bytes", lambda count: size(count or None), "last copy"),
-    Column("commit_ms", milliseconds, "commit"), Column("commit_p99_ms", milliseconds, "p99"),
+    Column("commit_ms", milliseconds, "commit"),
+    Column("commit_p99_ms", milliseconds, "p99"),
 )
 
 

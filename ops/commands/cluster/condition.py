@@ -29,8 +29,10 @@ CLAIMS_SHOWN: Final = 3
 HOSTS_MIN: Final = 3
 """A group on this many hosts can lose one."""
 _TITLES: Final = {
-    "bad": "Some calls are blocked or failing", "warning": "The cluster is up, but needs attention",
-    "info": "The cluster is healthy", "good": "The cluster is healthy",
+    "bad": "Some calls are blocked or failing",
+    "warning": "The cluster is up, but needs attention",
+    "info": "The cluster is healthy",
+    "good": "The cluster is healthy",
 }
 _WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
 
@@ -90,15 +92,28 @@ def _sessions(claims: Sequence[Row]) -> str:
 
 
 WAITING: Final = (
-    "type", "name", Column("key"), Column("holders", _sessions, "held by"), Column("waiting", _sessions),
+    "type",
+    "name",
+    Column("key"),
+    Column("holders", _sessions, "held by"),
+    Column("waiting", _sessions),
 )
 SLOW: Final = (
-    Column("at", _clock, "time"), Column("operation", title="slow call"), Column("calls"),
-    Column("total_ms", milliseconds, "took"), Column("where", title="mostly in"), "group", "node",
+    Column("at", _clock, "time"),
+    Column("operation", title="slow call"),
+    Column("calls"),
+    Column("total_ms", milliseconds, "took"),
+    Column("where", title="mostly in"),
+    "group",
+    "node",
 )
 _PARTS: Final = {
-    "queue_ms": "queue", "sync_ms": "the leader's disk", "replication_ms": "network, other disks",
-    "apply_ms": "the operation", "wait_ms": "waiting for the state", "read_ms": "the operation",
+    "queue_ms": "queue",
+    "sync_ms": "the leader's disk",
+    "replication_ms": "network, other disks",
+    "apply_ms": "the operation",
+    "wait_ms": "waiting for the state",
+    "read_ms": "the operation",
 }
 _PARTS_ON_DATABASE: Final = {**_PARTS, "sync_ms": "the database", "replication_ms": "the database"}
 
@@ -127,7 +142,8 @@ class Condition:
         # A node behind a broken link must not pass for dead: the advice would be to replace or recover.
         if silent := [node for node in nodes if node["node"] not in observed.answers]:
             answers = {
-                node: _as_answer(one) for node, one in (await self._ask_directly(silent)).items()
+                node: _as_answer(one)
+                for node, one in (await self._ask_directly(silent)).items()
                 if one["cluster"] == status["cluster"]  # Otherwise it has lost its directory.
             }
             observed = observed._replace(answers={**answers, **observed.answers})
@@ -153,7 +169,8 @@ class Condition:
             "led": {
                 "groups": len(self._overview.led),
                 "leaderless": [group for group, is_led in self._overview.led.items() if not is_led],
-                "incomplete": list(self._overview.incomplete), "fragile": _fragile(nodes, observed.replicas),
+                "incomplete": list(self._overview.incomplete),
+                "fragile": _fragile(nodes, observed.replicas),
                 "unproven": self._overview.progress.unproven,
             },
             "waiting": [row for one in observed.contended for row in _by_key(one, clients)],
@@ -168,16 +185,13 @@ def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> li
     """The groups that have too few hosts to lose one."""
     hosts = {node["node"]: host_of_node(node["name"]) for node in nodes}
     return [
-        group for group, its in sorted(replicas.items())
-        if len({hosts.get(node) for node in its}) < HOSTS_MIN
+        group for group, its in sorted(replicas.items()) if len({hosts.get(node) for node in its}) < HOSTS_MIN
     ]
 
 
 def _as_answer(status: NodeStatus) -> NodeObservation:
     """Stands in for the ``observe`` of a node that was asked directly. A snapshot may fill its link."""
-    receiving = [
-        one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])
-    ]
+    receiving = [one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])]
     problems = [["replicas", f"catching up in group {group}"] for group in receiving]
     journal: JournalPage = {"last": 0, "seconds": [], "events": [], "slow": []}
     return {"status": status, "waiting": [], "journal": journal, "problems": problems}
@@ -188,10 +202,17 @@ def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list
     namespace, name = one["name"] or ("", "")
     rows: dict[str, Contention] = {}
     for claim in one["claims"]:
-        row = rows.setdefault(claim["key"], {
-            "type": one["type"], "namespace": namespace, "name": name, "key": claim["key"] or None,
-            "holders": [], "waiting": [],
-        })
+        row = rows.setdefault(
+            claim["key"],
+            {
+                "type": one["type"],
+                "namespace": namespace,
+                "name": name,
+                "key": claim["key"] or None,
+                "holders": [],
+                "waiting": [],
+            },
+        )
         client = {"session": claim["session"], "what": claim["what"], **clients.get(claim["session"], {})}
         row["waiting" if claim["waits"] else "holders"].append(client)
     return [row for row in rows.values() if row["waiting"]]

@@ -14,7 +14,8 @@ from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MIN
 from quorate.router.wire.answers import Cluster, Timeouts
 
 _TIMING: Final[tuple[tuple[Literal["election_s", "heartbeat_s", "session_timeout_min_s"], str], ...]] = (
-    ("election_s", "election timeout"), ("heartbeat_s", "heartbeat"),
+    ("election_s", "election timeout"),
+    ("heartbeat_s", "heartbeat"),
     ("session_timeout_min_s", "shortest session timeout"),
 )
 _OLDER: Final = "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
@@ -57,7 +58,10 @@ async def timing(
 
 
 async def leader_zone(
-    zone: Annotated[str, Parameter(metavar="ZONE")] | None = None, /, *, clear: Flag = False,
+    zone: Annotated[str, Parameter(metavar="ZONE")] | None = None,
+    /,
+    *,
+    clear: Flag = False,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Let the nodes of one zone lead the groups, or print that zone without ZONE.

@@ -24,13 +24,29 @@ from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
 
 _GROUPS: Final = (
-    "group", Column("leader"), Column("replicas"), Column("term"), Column("first"), Column("commit"),
-    Column("applied"), Column("sessions"), Column("primitives"),
+    "group",
+    Column("leader"),
+    Column("replicas"),
+    Column("term"),
+    Column("first"),
+    Column("commit"),
+    Column("applied"),
+    Column("sessions"),
+    Column("primitives"),
 )
 _REPLICAS: Final = ("replica", "node", Column("match"), Column("behind"), Column("snapshot"))
 _BYTES: Final = ("overlay_bytes", "cache_bytes")
 _FIRST: Final = (
-    "group", "leader", "term", "revision", "first", "commit", "applied", "last", "sessions", "primitives"
+    "group",
+    "leader",
+    "term",
+    "revision",
+    "first",
+    "commit",
+    "applied",
+    "last",
+    "sessions",
+    "primitives",
 )
 _HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
 """Fields of a group that its table of replicas shows instead."""
@@ -50,7 +66,8 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     if missing := _unanswered(rows):
         raise Failure(
             f"no leader answered for group {', '.join(missing)}: look for nodes that are down with "
-            "`quorate status`, or try again", UNAVAILABLE
+            "`quorate status`, or try again",
+            UNAVAILABLE,
         )
     return DONE
 
@@ -72,7 +89,9 @@ async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
         report: GroupReport = await administer(client, "group", group)
     replicas = [
         {
-            "replica": one["replica"], "node": node_name(shard_map, one["node"]), "match": one["match"],
+            "replica": one["replica"],
+            "node": node_name(shard_map, one["node"]),
+            "match": one["match"],
             "behind": None if one["match"] is None else report["last"] - one["match"],
             "snapshot": one["replica"] in report["needs_snapshot"],
         }

@@ -25,10 +25,16 @@ Server = Annotated[str | None, Parameter(metavar="URL")]
 
 @app.command
 async def node(
-    *, hosts: Hosts, founders: Positive = 3, config: Path = CONFIG,
-    data: Annotated[Path, Parameter(metavar="DIR")] = DATA, zone: str = "",
-    restore: Annotated[Path | None, Parameter(metavar="DIR|FILE")] = None, pod: str | None = None,
-    namespace: str | None = None, server: Server = None,
+    *,
+    hosts: Hosts,
+    founders: Positive = 3,
+    config: Path = CONFIG,
+    data: Annotated[Path, Parameter(metavar="DIR")] = DATA,
+    zone: str = "",
+    restore: Annotated[Path | None, Parameter(metavar="DIR|FILE")] = None,
+    pod: str | None = None,
+    namespace: str | None = None,
+    server: Server = None,
 ) -> int:
     """Run the node of a stateful set's pod until interrupted.
 
@@ -69,7 +75,11 @@ async def node(
 
 @app.command
 async def leave(
-    *, hosts: Hosts, config: Path = CONFIG, pod: str | None = None, namespace: str | None = None,
+    *,
+    hosts: Hosts,
+    config: Path = CONFIG,
+    pod: str | None = None,
+    namespace: str | None = None,
     server: Server = None,
 ) -> int:
     """Before a pod stops: move its node's data to the others, if the pod does not come back.
@@ -104,7 +114,11 @@ async def leave(
 
 @app.command
 async def controller(
-    *, image: str, namespace: str | None = None, all_namespaces: bool = False, server: Server = None,
+    *,
+    image: str,
+    namespace: str | None = None,
+    all_namespaces: bool = False,
+    server: Server = None,
     log_level: logs.Level = "info",
 ) -> int:
     """Look after the resources Cluster, Primitive and Backup of a namespace, until interrupted.
@@ -131,9 +145,9 @@ async def controller(
 
     logs.configure(log_level)
     api, space = connect(server), own_namespace(namespace)
-    return await run(api, space, Controller(
-        api, space, image, with_environment(Tls()), everywhere=all_namespaces
-    ))
+    return await run(
+        api, space, Controller(api, space, image, with_environment(Tls()), everywhere=all_namespaces)
+    )
 
 
 def _read(config: Path, data: Path, zone: str) -> Options:

@@ -45,8 +45,15 @@ def _labels(labels: Mapping[str, str] | None) -> str:
 
 
 _MEMBERS: Final = (
-    "node", "name", "state", Column("connected"), Column("replicas"), Column("leaderships", title="leads"),
-    Column("labels", _labels), Column("client"), Column("peer"),
+    "node",
+    "name",
+    "state",
+    Column("connected"),
+    Column("replicas"),
+    Column("leaderships", title="leads"),
+    Column("labels", _labels),
+    Column("client"),
+    Column("peer"),
 )
 
 
@@ -142,8 +149,12 @@ def _certificate(own: Tls, name: str, host: str) -> list[str]:
         notice(f"create its certificate first: {made}")
     ca = folder / Path(own.ca or "ca.crt").name
     return [
-        "--tls-cert", str(folder / f"{name}.crt"), "--tls-key", str(folder / f"{name}.key"),
-        "--tls-ca", str(ca),
+        "--tls-cert",
+        str(folder / f"{name}.crt"),
+        "--tls-key",
+        str(folder / f"{name}.key"),
+        "--tls-ca",
+        str(ca),
     ]
 
 
@@ -161,8 +172,19 @@ def _joining(common: CommonOptions, nodes: Sequence[ClusterMember], name: str, c
         notice(f"other hosts cannot reach {', '.join(members)}: first give those nodes another --peer")
     join = ",".join(members)
     words = [
-        "quorate", "serve", "--name", name, "--data", f"./{name}", "--listen", client, "--peer", peer,
-        "--join", join, *tls,
+        "quorate",
+        "serve",
+        "--name",
+        name,
+        "--data",
+        f"./{name}",
+        "--listen",
+        client,
+        "--peer",
+        peer,
+        "--join",
+        join,
+        *tls,
     ]
     if not tls and not Address(host, 0).loopback:
         words.append("--allow-plaintext")
@@ -208,7 +230,12 @@ async def remove(
 
 @app.command
 async def replace(
-    old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, accept_loss: Flag = False,
+    old: NodeName,
+    new: NodeName | None = None,
+    /,
+    *,
+    background: Flag = False,
+    accept_loss: Flag = False,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Give the place of a node whose disk or host is lost to another one.

@@ -21,8 +21,14 @@ _OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
 
 @app.command
 async def set_(
-    namespace: NamespaceName, /, *, keys: _Limit = None, bytes: _Limit = None, waiting_calls: _Limit = None,
-    watches: _Limit = None, common: CommonOptions = DEFAULTS
+    namespace: NamespaceName,
+    /,
+    *,
+    keys: _Limit = None,
+    bytes: _Limit = None,
+    waiting_calls: _Limit = None,
+    watches: _Limit = None,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Limit what a namespace may use.
 
@@ -61,7 +67,10 @@ async def set_(
 
 @app.command
 async def remove(
-    namespace: NamespaceName, /, *, only: Literal["keys", "bytes", "waiting-calls", "watches"] | None = None,
+    namespace: NamespaceName,
+    /,
+    *,
+    only: Literal["keys", "bytes", "waiting-calls", "watches"] | None = None,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Remove the quotas of a namespace.
@@ -96,7 +105,9 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     rows = answer["quotas"]
     # A table for people leaves out what no namespace limits. Programs find each column at its place.
     shown = [
-        column for used, quota in _OTHERS for column in (used, quota)
+        column
+        for used, quota in _OTHERS
+        for column in (used, quota)
         if common.write != "table" or any(row.get(quota) is not None for row in rows)
     ]
     write_rows(common.write, (*_QUOTAS, *shown), rows)

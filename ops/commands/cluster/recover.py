@@ -41,7 +41,11 @@ _PAUSE_S: Final = 0.01
 _ROOM_BYTES: Final = 32 << 20
 """Disk space that the store may need besides the copies. It cannot finish on a full disk."""
 _COLUMNS: Final = (
-    "group", Column("slots"), Column("replica"), Column("term"), Column("last", title="last entry"),
+    "group",
+    Column("slots"),
+    Column("replica"),
+    Column("term"),
+    Column("last", title="last entry"),
     Column("node", title="on"),
 )
 _ELSEWHERE: Final = (
@@ -56,9 +60,12 @@ class _Damaged(DirectoryRefused):
 
 
 def recover(
-    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *,
+    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None,
+    /,
+    *,
     also: Annotated[Sequence[Path], Parameter(metavar="DIR", read=Path, repeats=True)] = (),
-    database: DatabaseUrl | None = None, database_schema: Schema | None = None,
+    database: DatabaseUrl | None = None,
+    database_schema: Schema | None = None,
     machine: Annotated[Sequence[str], Parameter(metavar="MODULE", read=str, repeats=True)] = (),
     yes: Flag = False,
 ) -> int:
@@ -343,7 +350,12 @@ def _row(one: Remains, survivors: Mapping[str, str]) -> dict[str, object]:
     replica = "none" if one.is_lost else "voter" if one.voter else "learner"
     term, last, node = (None, None, None) if one.is_lost else (one.term, one.last, survivors[one.source])
     return {
-        "group": one.group, "slots": one.slots, "replica": replica, "term": term, "last": last, "node": node
+        "group": one.group,
+        "slots": one.slots,
+        "replica": replica,
+        "term": term,
+        "last": last,
+        "node": node,
     }
 
 

@@ -19,7 +19,8 @@ app: Final = App("session", help="Sessions of clients, and the locks and leases 
 
 _ID_LENGTH: Final = 32
 _TIMES: Final = (
-    Column("timeout_ms", milliseconds, "timeout"), Column("heard_ms_ago", milliseconds, "heard"),
+    Column("timeout_ms", milliseconds, "timeout"),
+    Column("heard_ms_ago", milliseconds, "heard"),
     Column("ending"),
 )
 _HOLDINGS: Final = (Column("held", title="holds"), Column("waiting", title="waits"))

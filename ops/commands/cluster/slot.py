@@ -21,9 +21,7 @@ from quorate.router.wire.answers import PrimitiveDescription
 app: Final = App("slot", help="Slots: find the group and node of a name or key, move slots.")
 
 _GROUPS: Final = ("group", "slots", Column("leader"), Column("replicas"))
-_PLACES: Final = (
-    Column("partition"), "slot", "group", Column("leader"), Column("replicas")
-)
+_PLACES: Final = (Column("partition"), "slot", "group", Column("leader"), Column("replicas"))
 _RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
 
 

@@ -65,7 +65,10 @@ async def save(
                     reason += f" for {error.filename}"
                 raise Failure(f"cannot save {target}: {reason}") from None
     record = {
-        "path": str(saved.path), "groups": saved.groups, "entries": saved.entries, "bytes": saved.size,
+        "path": str(saved.path),
+        "groups": saved.groups,
+        "entries": saved.entries,
+        "bytes": saved.size,
         "written": saved.written,
     }
     plain = f"{saved.path}: {saved.groups} groups, {_sized(saved.size)}; wrote {_sized(saved.written)}"
@@ -93,9 +96,16 @@ async def verify(source: Target, /, *, write: FormatOption = "table") -> int:
 
 @app.command
 def restore(
-    source: Target, data: Directory | None = None, /, *, name: str | None = None,
-    database: DatabaseUrl | None = None, database_schema: Schema | None = None,
-    groups: Positive | None = None, replicas: Positive | None = None, ordering: OrderingName | None = None,
+    source: Target,
+    data: Directory | None = None,
+    /,
+    *,
+    name: str | None = None,
+    database: DatabaseUrl | None = None,
+    database_schema: Schema | None = None,
+    groups: Positive | None = None,
+    replicas: Positive | None = None,
+    ordering: OrderingName | None = None,
 ) -> int:
     """Create a new cluster with everything in a backup: in its first node's directory, or in a database.
 
@@ -164,8 +174,12 @@ def restore(
 
 def _described(found: Summary) -> Row:
     return {
-        "path": str(found.path), "cluster": found.cluster, "time": moment(found.time),
-        "groups": found.groups, "entries": found.entries, "bytes": found.size,
+        "path": str(found.path),
+        "cluster": found.cluster,
+        "time": moment(found.time),
+        "groups": found.groups,
+        "entries": found.entries,
+        "bytes": found.size,
     }
 
 

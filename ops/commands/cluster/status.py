@@ -44,21 +44,38 @@ NAMED_MAX: Final = 8
 
 _NODES: Final = ("node", "name", "client", "peer", Column("connected"))
 _GROUPS: Final = (
-    "group", "role", Column("leader"), "term", "commit", "applied", "revision", "sessions", "slots"
+    "group",
+    "role",
+    Column("leader"),
+    "term",
+    "commit",
+    "applied",
+    "revision",
+    "sessions",
+    "slots",
 )
 _CLUSTER: Final = ("level", "ordering", Column("spare_after_s", show_seconds, "spare after"))
 """Top-level keys of the status. For a key that a node does not send, ``Column(key)`` prints a dash."""
 _CLUSTER_ON_DATABASE: Final = ("level",)
 _BACKUP: Final = (
-    "node", Column("began", moment), Column("ended", moment), Column("bytes"), Column("written"),
-    Column("path"), Column("error"),
+    "node",
+    Column("began", moment),
+    Column("ended", moment),
+    Column("bytes"),
+    Column("written"),
+    Column("path"),
+    Column("error"),
 )
 _USAGE: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
 _COUNTS: Final = ("calls", "slow", "refused", "elections_won")
 _PROCESS: Final = (
-    "node", Column("resident_bytes", show_bytes, "memory"),
+    "node",
+    Column("resident_bytes", show_bytes, "memory"),
     Column("cpu_percent", lambda share: "-" if share is None else f"{share:g}%", "cpu"),
-    "calls", "slow", "refused", Column("elections_won", title="elections won"),
+    "calls",
+    "slow",
+    "refused",
+    Column("elections_won", title="elections won"),
 )
 """The format ``table`` prints this in place of ``_USAGE`` and ``_COUNTS``."""
 _REASONS: Final = ("weight", "text", "more")
@@ -73,9 +90,7 @@ class FullStatus(JudgedStatus, Hashes):
     """Everything that ``-w json`` prints."""
 
 
-async def status(
-    *, hashes: Flag = False, replicas: Flag = False, common: CommonOptions = DEFAULTS
-) -> int:
+async def status(*, hashes: Flag = False, replicas: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """Print whether the cluster is healthy, its nodes and groups, who waits for whom, and slow calls.
 
     Nodes and groups are printed as the node that answers sees them. Exit code 5: a group has no leader. With
@@ -186,10 +201,16 @@ def compare(hashes: Sequence[Hash]) -> list[Row]:
     for group, replicas in sorted(groups.items()):
         first = replicas[0]
         equal = all((one["revision"], one["hash"]) == (first["revision"], first["hash"]) for one in replicas)
-        rows.append({
-            "group": group, "revision": first["revision"], "rows": first["rows"], "replicas": len(replicas),
-            "equal": equal, "hash": first["hash"],
-        })
+        rows.append(
+            {
+                "group": group,
+                "revision": first["revision"],
+                "rows": first["rows"],
+                "replicas": len(replicas),
+                "equal": equal,
+                "hash": first["hash"],
+            }
+        )
     return rows
 
 

@@ -39,17 +39,40 @@ def _percent(share: float | None) -> str:
 
 
 NODES: Final = (
-    Column("name", title="node"), Column("client"), Column("up"), Column("groups"), Column("leads"),
-    Column("entries_s", show_rate, "entries/s"), Column("calls_s", show_rate, "calls/s"),
-    Column("resident_bytes", size, "memory"), Column("cpu_percent", _percent, "cpu"),
+    Column("name", title="node"),
+    Column("client"),
+    Column("up"),
+    Column("groups"),
+    Column("leads"),
+    Column("entries_s", show_rate, "entries/s"),
+    Column("calls_s", show_rate, "calls/s"),
+    Column("resident_bytes", size, "memory"),
+    Column("cpu_percent", _percent, "cpu"),
 )
 GROUPS: Final = (
-    Column("group"), Column("leader"), Column("entries_s", show_rate, "entries/s"), Column("commit"),
-    Column("behind"), Column("term"), Column("sessions"), Column("slots"), Column("replicas"),
+    Column("group"),
+    Column("leader"),
+    Column("entries_s", show_rate, "entries/s"),
+    Column("commit"),
+    Column("behind"),
+    Column("term"),
+    Column("sessions"),
+    Column("slots"),
+    Column("replicas"),
 )
 _DISPENSABLE: Final = (
-    "client", "groups", "replicas", "term", "slots", "commit", "sessions", "resident_bytes", "level",
-    "copy_bytes", "schema", "release",
+    "client",
+    "groups",
+    "replicas",
+    "term",
+    "slots",
+    "commit",
+    "sessions",
+    "resident_bytes",
+    "level",
+    "copy_bytes",
+    "schema",
+    "release",
 )
 """Columns that a narrow terminal does without, the first ones first."""
 
@@ -90,12 +113,14 @@ def fitted(console: Console, shown: Page) -> RenderableType:
 def simple(shown: Page) -> str:
     """Nodes and groups for shells."""
     parts: list[tuple[str, Sequence[Column], Sequence[Row]]] = [
-        ("node", NODES, shown["nodes"]), ("group", GROUPS, shown["groups"]),
+        ("node", NODES, shown["nodes"]),
+        ("group", GROUPS, shown["groups"]),
         *database_tables(shown.get("database")),
     ]
     return "\n".join(
         simple_rows(("kind", *columns), [{"kind": kind, **row} for row in rows])
-        for kind, columns, rows in parts if rows
+        for kind, columns, rows in parts
+        if rows
     )
 
 

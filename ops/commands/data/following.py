@@ -30,7 +30,10 @@ _KIND_WIDTH: Final = 8
 
 
 async def until_ended(
-    common: CommonOptions, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
+    common: CommonOptions,
+    rows: AsyncGenerator[Row, None],
+    take: Callable[[Row], Awaitable[None]],
+    *,
     count: int | None,
 ) -> int:
     """Calls ``take`` with each row until ``count`` rows, a signal, the timeout or the end of ``rows``.
@@ -88,7 +91,11 @@ count
 
 
 def declare_watch(
-    commands: Commands[Any], *, keyed: bool = False, listed: bool = True, always_previous: bool = False,
+    commands: Commands[Any],
+    *,
+    keyed: bool = False,
+    listed: bool = True,
+    always_previous: bool = False,
     has_paths: bool = False,
 ) -> None:
     """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
@@ -99,9 +106,17 @@ def declare_watch(
     has_revisions = "revision" in signature(opens.watch).parameters
 
     async def watch(
-        handle: Any, /, *, key: KeyArgument | None = None, prefix: Prefix | None = None,
-        path: str = "/", revision: Revision | None = None, position: PositionOption | None = None,
-        initial: Flag = False, previous: Flag = False, count: Positive | None = None,
+        handle: Any,
+        /,
+        *,
+        key: KeyArgument | None = None,
+        prefix: Prefix | None = None,
+        path: str = "/",
+        revision: Revision | None = None,
+        position: PositionOption | None = None,
+        initial: Flag = False,
+        previous: Flag = False,
+        count: Positive | None = None,
         common: CommonOptions = DEFAULTS,
     ) -> int:
         if type(prefix) is int:
@@ -114,10 +129,18 @@ def declare_watch(
         opened = handle.watch(position=position, **after, **replaced, **chosen, **listing)
         return await _watch(opened, common, count, previous=previous)
 
-    missing = [name for name, has in (
-        ("key", keyed), ("prefix", keyed), ("path", has_paths), ("initial", listed),
-        ("previous", has_previous and not always_previous), ("revision", has_revisions),
-    ) if not has]
+    missing = [
+        name
+        for name, has in (
+            ("key", keyed),
+            ("prefix", keyed),
+            ("path", has_paths),
+            ("initial", listed),
+            ("previous", has_previous and not always_previous),
+            ("revision", has_revisions),
+        )
+        if not has
+    ]
     declared = signature(watch)
     kept = [one for name, one in declared.parameters.items() if name not in missing]
     watch.__signature__ = declared.replace(parameters=kept)  # type: ignore[attr-defined]

@@ -46,7 +46,11 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
 
 @app.command
 async def delete(
-    namespace: NamespaceName | None = None, /, *, default: Flag = False, yes: Flag = False,
+    namespace: NamespaceName | None = None,
+    /,
+    *,
+    default: Flag = False,
+    yes: Flag = False,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Delete all primitives of a namespace, and print how many.

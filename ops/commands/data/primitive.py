@@ -21,18 +21,28 @@ app: Final = App("primitive", help="Primitives of all types: list, inspect, dele
 
 TypeName = Annotated[str | None, FILLED, Parameter(metavar="TYPE")]
 _HOLDERS: Final = (
-    "state", "session", Column("name", title="client"), Column("host"), Column("user"), Column("what"),
+    "state",
+    "session",
+    Column("name", title="client"),
+    Column("host"),
+    Column("user"),
+    Column("what"),
     Column("key"),
 )
 _COLUMNS: Final = (
-    Column("name", lambda name: name if SEPARATOR not in name else shown_name(name)), "type",
+    Column("name", lambda name: name if SEPARATOR not in name else shown_name(name)),
+    "type",
     Column("partitions", lambda count: "pinned" if not count else str(count)),
 )
 
 
 @app.command
 async def ls(
-    prefix: Annotated[PrimitiveName, FILLED] = "", /, *, type: TypeName = None, limit: Positive | None = None,
+    prefix: Annotated[PrimitiveName, FILLED] = "",
+    /,
+    *,
+    type: TypeName = None,
+    limit: Positive | None = None,
     common: Naming = NAMING,
 ) -> int:
     """List primitives by name, with their types and partitions.
@@ -74,7 +84,9 @@ async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         handle: Any = client.open(description["type"], name)
         size = await handle.size() if hasattr(handle, "size") else None
     record = {
-        "name": description["name"], "type": description["type"], "created": description["created"],
+        "name": description["name"],
+        "type": description["type"],
+        "created": description["created"],
         "partitions": 0 if description["pinned"] else len(description["partitions"]),
         "groups": sorted({one["group"] for one in description["partitions"]}),
         "deleting": description["deleting"],
@@ -106,13 +118,20 @@ async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         claims = await claims_to(ask, ids, description, len(description["partitions"]))
         clients = await clients_of(client, ids, {claim["session"] for claim in claims})
     unknown = {"name": None, "host": None, "user": None}
-    write_rows(common.write, _HOLDERS, [
-        {
-            "state": "waits" if claim["waits"] else "holds", "session": claim["session"],
-            "what": claim["what"] or None, "key": claim["key"] or None,
-            **{part: text or None for part, text in clients.get(claim["session"], unknown).items()},
-        } for claim in claims
-    ])
+    write_rows(
+        common.write,
+        _HOLDERS,
+        [
+            {
+                "state": "waits" if claim["waits"] else "holds",
+                "session": claim["session"],
+                "what": claim["what"] or None,
+                "key": claim["key"] or None,
+                **{part: text or None for part, text in clients.get(claim["session"], unknown).items()},
+            }
+            for claim in claims
+        ],
+    )
     return DONE
 
 

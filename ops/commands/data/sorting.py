@@ -13,11 +13,14 @@ from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.handles.ranges import Page
 
 TOGETHER: Final = (
-    Option("partitions", Positive | None, None,
-           "Spread it over this many partitions, instead of one, if this command creates it; an existing one"
-           " must match."),
-    Option("pinned", Flag, False,
-           "Fail if it exists with partitions."),
+    Option(
+        "partitions",
+        Positive | None,
+        None,
+        "Spread it over this many partitions, instead of one, if this command creates it; an existing one"
+        " must match.",
+    ),
+    Option("pinned", Flag, False, "Fail if it exists with partitions."),
 )
 """Options for creating a sorted primitive."""
 
@@ -27,20 +30,34 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
     an item."""
 
     async def items(
-        handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
-        prefix: Prefix | None = None, limit: Positive | None = None, reverse: Flag = False,
+        handle: Any,
+        /,
+        *,
+        start: KeyArgument | None = None,
+        end: KeyArgument | None = None,
+        prefix: Prefix | None = None,
+        limit: Positive | None = None,
+        reverse: Flag = False,
     ) -> Rows:
         pages = handle.pages(start, end, prefix=prefix, limit=limit, reverse=reverse)
         return Rows(columns, rows_of(pages, shown))
 
     async def count(
-        handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
+        handle: Any,
+        /,
+        *,
+        start: KeyArgument | None = None,
+        end: KeyArgument | None = None,
         prefix: Prefix | None = None,
     ) -> Answer:
         return answer_with(name=handle.name, count=await handle.count(start, end, prefix=prefix))
 
     async def remove_range(
-        handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
+        handle: Any,
+        /,
+        *,
+        start: KeyArgument | None = None,
+        end: KeyArgument | None = None,
         prefix: KeyArgument | None = None,
     ) -> Answer:
         check_removal(start, end, prefix)

@@ -36,7 +36,9 @@ class _Typed(NamedTuple):
 
 
 async def transact(
-    first: Annotated[str, Parameter(metavar="STEP")], /, *more: Annotated[str, Parameter(metavar="STEP")],
+    first: Annotated[str, Parameter(metavar="STEP")],
+    /,
+    *more: Annotated[str, Parameter(metavar="STEP")],
     common: Naming = NAMING,
 ) -> int:
     """Change several primitives at once: all steps take effect, or none.
@@ -75,7 +77,8 @@ def _steps_of(argument: str) -> list[_Typed]:
         return [_Typed(argument)]
     name, lines = read_lines(argument, "steps")
     steps = [
-        _Typed(line.strip(" \t"), f"{name}, line {number}") for number, line in enumerate(lines, 1)
+        _Typed(line.strip(" \t"), f"{name}, line {number}")
+        for number, line in enumerate(lines, 1)
         if line.strip() and not line.lstrip().startswith("#")
     ]
     if not steps:

@@ -82,11 +82,14 @@ _READ: Final = Option(
     "read", ReadOption, LINEARIZABLE, f"Consistency of the answer: {READ_LEVELS}. Default: linearizable."
 )
 _SHOW_POSITION: Final = Option(
-    "show_position", Flag, False,
+    "show_position",
+    Flag,
+    False,
     "Also print the position after this command, for --read causal:POSITION and watch --position.",
 )
 _MEANT: Final = (
-    (_TEXT, (Meaning.VALUE, Meaning.ELEMENT)), (_VALUE_AS, (Meaning.VALUE,)),
+    (_TEXT, (Meaning.VALUE, Meaning.ELEMENT)),
+    (_VALUE_AS, (Meaning.VALUE,)),
     (_KEY_AS, (Meaning.KEY, Meaning.ELEMENT)),
 )
 """Options that a command has if one of its arguments has one of these meanings."""
@@ -109,10 +112,18 @@ _HELPS: Final = {
 """The default help for parameters that many types share."""
 
 SPREAD: Final = (
-    Option("partitions", Positive | None, None,
-           "Number of partitions, 16 by default, if this command creates it; an existing one must match."),
-    Option("pinned", Flag, False,
-           "Use a single partition if this command creates it; an existing one must match."),
+    Option(
+        "partitions",
+        Positive | None,
+        None,
+        "Number of partitions, 16 by default, if this command creates it; an existing one must match.",
+    ),
+    Option(
+        "pinned",
+        Flag,
+        False,
+        "Use a single partition if this command creates it; an existing one must match.",
+    ),
 )
 """Options for creating a primitive that can be partitioned."""
 
@@ -126,7 +137,11 @@ class Commands(Generic[H]):
     """
 
     def __init__(
-        self, handle: type[H], *, noun: str | None = None, opening: tuple[Option, ...] = (),
+        self,
+        handle: type[H],
+        *,
+        noun: str | None = None,
+        opening: tuple[Option, ...] = (),
         helps: Mapping[str, str] | None = None,
     ) -> None:
         self.type: Final = handle.NAME
@@ -222,7 +237,10 @@ class TypedCommand:
     after the declared ones."""
 
     def __init__(
-        self, commands: Commands[Any], body: Callable[..., Awaitable[Outcome]], reach: Reach,
+        self,
+        commands: Commands[Any],
+        body: Callable[..., Awaitable[Outcome]],
+        reach: Reach,
         more: tuple[Option, ...],
     ) -> None:
         hints = get_type_hints(body, include_extras=True)
@@ -259,7 +277,8 @@ class TypedCommand:
         read = extra.get("read", LINEARIZABLE)
         return Parsed(
             lambda client: client.open(self._type, name, read=read, **opened),
-            lambda handle: self._body(handle, *bound.args, **named), extra,
+            lambda handle: self._body(handle, *bound.args, **named),
+            extra,
         )
 
     @property

@@ -41,10 +41,19 @@ async def show(*, common: CommonOptions = DEFAULTS) -> int:
     missing = [node["name"] for node in nodes if node["node"] not in answers]
     if missing:
         notice(f"{', '.join(missing)} did not answer")
-    return await write_result(common.write, Answer({
-        "on": access["on"], "you": access["you"] or None, "users": len(access["users"]),
-        "without_user": dict(addresses), "unknown_names": dict(names),
-    }, parts=True))
+    return await write_result(
+        common.write,
+        Answer(
+            {
+                "on": access["on"],
+                "you": access["you"] or None,
+                "users": len(access["users"]),
+                "without_user": dict(addresses),
+                "unknown_names": dict(names),
+            },
+            parts=True,
+        ),
+    )
 
 
 @app.command

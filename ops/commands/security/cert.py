@@ -25,7 +25,10 @@ Folder = Annotated[Path, Parameter(name="--dir", metavar="DIR")]
 
 @app.command
 def ca(
-    *, directory: Folder = DIRECTORY, days: Whole = CA_DAYS, force: Flag = False,
+    *,
+    directory: Folder = DIRECTORY,
+    days: Whole = CA_DAYS,
+    force: Flag = False,
     write: GlobalFormat = "table",
 ) -> int:
     """Create a CA, which signs the certificates of nodes and clients.
@@ -51,8 +54,14 @@ def ca(
 
 @app.command
 def node(
-    name: str, /, *, host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
-    directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False, write: GlobalFormat = "table",
+    name: str,
+    /,
+    *,
+    host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
+    directory: Folder = DIRECTORY,
+    days: Whole = DAYS,
+    force: Flag = False,
+    write: GlobalFormat = "table",
 ) -> int:
     """Create the certificate and the key of a node.
 
@@ -79,7 +88,12 @@ def node(
 
 @app.command
 def client(
-    name: str, /, *, directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False,
+    name: str,
+    /,
+    *,
+    directory: Folder = DIRECTORY,
+    days: Whole = DAYS,
+    force: Flag = False,
     write: GlobalFormat = "table",
 ) -> int:
     """Create the certificate and the key of a client. Nodes refuse it at their peer port.
@@ -124,11 +138,14 @@ def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat =
     from quorate.ops.nodes.issuing import revoke as revoke_certificate
 
     count = revoke_certificate(directory, name)
-    write_record(write, {
-        "file": str(directory / "ca.crt"),
-        "revoked": count,
-        "file_without_list": str(directory / CERTIFICATES_ONLY),
-    })
+    write_record(
+        write,
+        {
+            "file": str(directory / "ca.crt"),
+            "revoked": count,
+            "file_without_list": str(directory / CERTIFICATES_ONLY),
+        },
+    )
     return DONE
 
 
@@ -139,10 +156,13 @@ def _checked(days: int) -> int:
 
 
 def _show(write: Format, issued: Issued) -> int:
-    write_record(write, {
-        "certificate": str(issued.certificate),
-        "key": str(issued.key),
-        "hosts": list(issued.names),
-        "expires": issued.expires.date().isoformat(),
-    })
+    write_record(
+        write,
+        {
+            "certificate": str(issued.certificate),
+            "key": str(issued.key),
+            "hosts": list(issued.names),
+            "expires": issued.expires.date().isoformat(),
+        },
+    )
     return DONE

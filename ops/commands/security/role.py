@@ -25,9 +25,7 @@ def _any(value: str | None) -> str:
     return "(all)" if value is None else value
 
 
-_RIGHTS: Final = (
-    "role", "right", Column("namespace", _space), Column("type", _any), Column("names"),
-)
+_RIGHTS: Final = ("role", "right", Column("namespace", _space), Column("type", _any), Column("names"))
 
 
 @app.command

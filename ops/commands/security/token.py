@@ -42,7 +42,12 @@ _TOKENS: Final = ("id", "user", Column("created", _date), Column("expires", _end
 
 @app.command
 async def create(
-    user: UserName, /, *, expires: Seconds | None = None, note: str = "", file: Path | None = None,
+    user: UserName,
+    /,
+    *,
+    expires: Seconds | None = None,
+    note: str = "",
+    file: Path | None = None,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Create a token for a user, and print it. It is shown only now: the cluster keeps a hash.

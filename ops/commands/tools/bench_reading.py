@@ -64,8 +64,14 @@ Percentage = Annotated[float, read_by(_part, "N%"), Parameter(show_default=_perc
 
 
 def compare(
-    old: Path, new: Path | None = None, /, *, threshold: Percentage = THRESHOLD, base: str | None = None,
-    changed: Flag = False, write: GlobalFormat = "table",
+    old: Path,
+    new: Path | None = None,
+    /,
+    *,
+    threshold: Percentage = THRESHOLD,
+    base: str | None = None,
+    changed: Flag = False,
+    write: GlobalFormat = "table",
 ) -> int:
     """Compare two runs, or the systems of one run.
 
@@ -205,9 +211,15 @@ def _show(
 
 def _row(line: Compared, load: str) -> dict[str, Any]:
     return {
-        "subject": line.subject, "workload": line.shape.workload, "load": load,
-        "shape": msgspec.to_builtins(line.shape), "figure": line.figure, "old": _side(line.old),
-        "new": _side(line.new), "change": line.change, "verdict": str(line.verdict),
+        "subject": line.subject,
+        "workload": line.shape.workload,
+        "load": load,
+        "shape": msgspec.to_builtins(line.shape),
+        "figure": line.figure,
+        "old": _side(line.old),
+        "new": _side(line.new),
+        "change": line.change,
+        "verdict": str(line.verdict),
     }
 
 
@@ -230,8 +242,14 @@ def _alone(alone: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[s
 def _columns(base: str | None) -> Columns:
     peer, theirs, ours = (None, None, None) if base is None else ("peer", "the peer's", f"{base}'s")
     return (
-        "workload", "load", Column("subject", title=peer), "figure", Column("old", _with_noise, theirs),
-        Column("new", _with_noise, ours), Column("change", _change), "verdict",
+        "workload",
+        "load",
+        Column("subject", title=peer),
+        "figure",
+        Column("old", _with_noise, theirs),
+        Column("new", _with_noise, ours),
+        Column("change", _change),
+        "verdict",
     )
 
 

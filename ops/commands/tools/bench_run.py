@@ -31,13 +31,18 @@ from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 
 MOST: Final = {
-    "callers": 10_000, "clients": 10_000, "groups": 1024, "value_bytes": 1 << 20, "keys": 1_000_000,
+    "callers": 10_000,
+    "clients": 10_000,
+    "groups": 1024,
+    "value_bytes": 1 << 20,
+    "keys": 1_000_000,
     "nodes": 9,
 }
 """The limits of loaders and servers."""
 _HISTOGRAMS: Final = "hdrh"
 _IN_MEMORY: Final = ("tmpfs", "ramfs")
 """File systems."""
+
 
 def _by_commas(words: Any) -> str:
     return ",".join(map(str, words))
@@ -48,10 +53,22 @@ Groups = Annotated[Counts, Parameter(show_default=_by_commas)]
 
 
 def run(
-    *, subjects: Words | None = None, workloads: Workloads = ("write", "read"), callers: Counts | None = None,
-    clients: Counts | None = None, rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0,
-    repeats: Positive = 1, groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000,
-    nodes: Positive = 3, tls: bool = False, data: Directory | None = None, output: OutputFile = None,
+    *,
+    subjects: Words | None = None,
+    workloads: Workloads = ("write", "read"),
+    callers: Counts | None = None,
+    clients: Counts | None = None,
+    rate: Rate | None = None,
+    seconds: Seconds = 2.0,
+    warm_up: Seconds = 1.0,
+    repeats: Positive = 1,
+    groups: Groups = (16,),
+    value_bytes: Counts | None = None,
+    keys: Positive = 1000,
+    nodes: Positive = 3,
+    tls: bool = False,
+    data: Directory | None = None,
+    output: OutputFile = None,
 ) -> int:
     """Measure systems one after the other, and save the results.
 
@@ -103,27 +120,49 @@ def run(
     if find_spec(_HISTOGRAMS) is None:
         raise Failure("quorate bench run needs the package hdrhistogram; install the extra quorate[bench]")
     _check(
-        callers=callers or (), groups=groups, value_bytes=value_bytes or (), keys=(keys,), nodes=(nodes,),
+        callers=callers or (),
+        groups=groups,
+        value_bytes=value_bytes or (),
+        keys=(keys,),
+        nodes=(nodes,),
         clients=clients or (),
     )
     _check_names("workload", workloads, WORKLOADS)
     _check_names("subject", subjects or (), SUBJECTS)
     with reported_as(UsageError, ValueError):
         wanted = shapes(
-            workloads, callers=callers, groups=groups, value_bytes=value_bytes, rate=rate, nodes=nodes,
-            keys=keys, clients=clients,
+            workloads,
+            callers=callers,
+            groups=groups,
+            value_bytes=value_bytes,
+            rate=rate,
+            nodes=nodes,
+            keys=keys,
+            clients=clients,
         )
     asked = _spreading(_asked(subjects or USUAL, tls=tls), wanted, are_named=subjects is not None)
     began = datetime.now(UTC)
     path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
     check_writable(path, "the results file")
     known = Run(
-        began=began.isoformat(timespec="seconds"), machine=_machine(data),
-        subjects=[info(subject) for subject in asked], measurements=[],
+        began=began.isoformat(timespec="seconds"),
+        machine=_machine(data),
+        subjects=[info(subject) for subject in asked],
+        measurements=[],
         command=_command(
-            subjects=[subject.name for subject in asked], workloads=workloads, callers=callers, rate=rate,
-            seconds=seconds, warm_up=warm_up, repeats=repeats, groups=groups, value_bytes=value_bytes,
-            keys=keys, nodes=nodes, clients=clients, data=data,
+            subjects=[subject.name for subject in asked],
+            workloads=workloads,
+            callers=callers,
+            rate=rate,
+            seconds=seconds,
+            warm_up=warm_up,
+            repeats=repeats,
+            groups=groups,
+            value_bytes=value_bytes,
+            keys=keys,
+            nodes=nodes,
+            clients=clients,
+            data=data,
         ),
     )
     plan = _plan(asked, known, wanted, Plan(repeats=repeats, seconds=seconds, warm_up=warm_up))

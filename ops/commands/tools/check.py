@@ -17,9 +17,7 @@ from quorate.ops.cli.program import App
 from quorate.ops.cli.tables import printable
 
 app: Final = App("check", help="Check a host, a stopped node's data, or a recorded history.")
-app.command(
-    ".tools.check_machine:perf", name="perf", help="Check whether this host or a database is fit."
-)
+app.command(".tools.check_machine:perf", name="perf", help="Check whether this host or a database is fit.")
 app.command(".tools.check_machine:data", name="data", help="Verify the checksums of a stopped node's data.")
 
 ROWS_MAX: Final = 20
@@ -31,8 +29,13 @@ _COLUMNS: Final = ("check", "object", "outcome", "calls", "seconds")
 
 @app.command
 def history(
-    file: Path, /, *, html: Path | None = None, seconds: Seconds = SECONDS,
-    memory_mb: Positive = int(MEMORY_MB), write: GlobalFormat = "table",
+    file: Path,
+    /,
+    *,
+    html: Path | None = None,
+    seconds: Seconds = SECONDS,
+    memory_mb: Positive = int(MEMORY_MB),
+    write: GlobalFormat = "table",
 ) -> int:
     """Check whether a correct cluster could have given the answers in a recorded history.
 
@@ -128,8 +131,12 @@ def _table(verdict: Verdict, rows: list[Row]) -> None:
 def _row(judgement: Judgement) -> Row:
     blocked = judgement.blocked
     return {
-        "check": judgement.check, "object": judgement.title, "outcome": judgement.outcome,
-        "calls": judgement.calls, "seconds": round(judgement.seconds, 3), "reason": judgement.reason,
+        "check": judgement.check,
+        "object": judgement.title,
+        "outcome": judgement.outcome,
+        "calls": judgement.calls,
+        "seconds": round(judgement.seconds, 3),
+        "reason": judgement.reason,
         "line": None if blocked is None else blocked.line,
         "window": [call.line for call in judgement.window],
     }

@@ -24,8 +24,13 @@ _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 
 
 def perf(
-    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *, groups: Positive | None = None,
-    database: DatabaseUrl | None = None, takeover: Seconds | None = None, write: GlobalFormat = "table",
+    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None,
+    /,
+    *,
+    groups: Positive | None = None,
+    database: DatabaseUrl | None = None,
+    takeover: Seconds | None = None,
+    write: GlobalFormat = "table",
 ) -> int:
     """Check whether this host is fit for a node, or a database for a cluster.
 

@@ -145,8 +145,11 @@ async def _names(offered: Offer, prefix: str) -> list[str]:
     an error would spoil the line that the user types."""
     given = offered.options.get
     common = CommonOptions(
-        url=given("url"), context=given("context"),
-        tls_ca=given("tls_ca"), tls_cert=given("tls_cert"), tls_key=given("tls_key"),
+        url=given("url"),
+        context=given("context"),
+        tls_ca=given("tls_ca"),
+        tls_cert=given("tls_cert"),
+        tls_key=given("tls_key"),
     )
     found: list[str] = []
     with suppress(QuorateError, Failure, OSError, ValueError, ExceptionGroup):

@@ -28,8 +28,15 @@ _COLUMNS: Final = ("name", "current", "url")
 
 @app.command
 def add(
-    name: str, url: str, /, *, tls_ca: Path | None = None, tls_cert: Path | None = None,
-    tls_key: Path | None = None, token_file: Path | None = None, replace: Flag = False,
+    name: str,
+    url: str,
+    /,
+    *,
+    tls_ca: Path | None = None,
+    tls_cert: Path | None = None,
+    tls_key: Path | None = None,
+    token_file: Path | None = None,
+    replace: Flag = False,
 ) -> int:
     """Give a cluster a name. The first one is used from then on.
 

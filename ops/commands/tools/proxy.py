@@ -23,12 +23,17 @@ def _ignore_signals_of_the_program() -> None:
 
 
 def proxy(
-    *, listen: Annotated[str, Parameter(metavar="HOST:PORT|unix:PATH")] = "127.0.0.1:7390",
-    secret_file: GivenFileName | None = None, child: Flag = False,
+    *,
+    listen: Annotated[str, Parameter(metavar="HOST:PORT|unix:PATH")] = "127.0.0.1:7390",
+    secret_file: GivenFileName | None = None,
+    child: Flag = False,
     url: Annotated[str | None, Parameter(metavar="URL"), GivenCluster] = None,
-    context: Annotated[ContextName | None, GivenCluster] = None, tls_ca: GivenFileName | None = None,
-    tls_cert: GivenFileName | None = None, tls_key: GivenFileName | None = None,
-    token_file: GivenFile | None = None, log_level: logs.Level | None = None,
+    context: Annotated[ContextName | None, GivenCluster] = None,
+    tls_ca: GivenFileName | None = None,
+    tls_cert: GivenFileName | None = None,
+    tls_key: GivenFileName | None = None,
+    token_file: GivenFile | None = None,
+    log_level: logs.Level | None = None,
 ) -> None:
     """Serve all primitives over gRPC, to programs on this host.
 

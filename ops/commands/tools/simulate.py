@@ -62,14 +62,29 @@ Seeds = Annotated[range, read_by(_range, "COUNT|FIRST-LAST")]
 
 
 def simulate(
-    *, seed: Count | None = None, seeds: Seeds | None = None, replay: Path | None = None,
+    *,
+    seed: Count | None = None,
+    seeds: Seeds | None = None,
+    replay: Path | None = None,
     backend: Literal["raft", "nopaxos", "postgres"] | None = None,
-    nodes: Positive | None = None, groups: Positive | None = None, replicas: Positive | None = None,
-    clients: Count | None = None, callers: Count | None = None, names: Count | None = None,
-    workloads: Names | None = None, faults: Names | None = None, fault_ms: Count | None = None,
-    heal_ms: Positive | None = None, sessions_ms: Numbers | None = None, jobs: Positive = 1,
-    twice: Flag = False, verbose: Flag = False, record: Path | None = None, history: Path | None = None,
-    shrink: Flag = False, write: FormatOption | None = None,
+    nodes: Positive | None = None,
+    groups: Positive | None = None,
+    replicas: Positive | None = None,
+    clients: Count | None = None,
+    callers: Count | None = None,
+    names: Count | None = None,
+    workloads: Names | None = None,
+    faults: Names | None = None,
+    fault_ms: Count | None = None,
+    heal_ms: Positive | None = None,
+    sessions_ms: Numbers | None = None,
+    jobs: Positive = 1,
+    twice: Flag = False,
+    verbose: Flag = False,
+    record: Path | None = None,
+    history: Path | None = None,
+    shrink: Flag = False,
+    write: FormatOption | None = None,
 ) -> int:
     """Run whole clusters in one process, with simulated clocks, networks, disks and faults.
 
@@ -124,9 +139,18 @@ def simulate(
         Output format for the summary of many seeds.
     """
     named = {
-        "nodes": nodes, "groups": groups, "replicas": replicas, "clients": clients, "callers": callers,
-        "workloads": workloads, "faults": faults, "fault_ms": fault_ms, "heal_ms": heal_ms,
-        "sessions_ms": sessions_ms, "names": names, "backend": backend,
+        "nodes": nodes,
+        "groups": groups,
+        "replicas": replicas,
+        "clients": clients,
+        "callers": callers,
+        "workloads": workloads,
+        "faults": faults,
+        "fault_ms": fault_ms,
+        "heal_ms": heal_ms,
+        "sessions_ms": sessions_ms,
+        "names": names,
+        "backend": backend,
     }
     given = {name: value for name, value in named.items() if value is not None}
     if sum(one is not None for one in (seed, seeds, replay)) != 1:
@@ -172,8 +196,14 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
 
 
 def _one(
-    file: SeedFile, replayed: Path | None, *, twice: bool, verbose: bool, record: Path | None,
-    history: Path | None, shrinks: bool,
+    file: SeedFile,
+    replayed: Path | None,
+    *,
+    twice: bool,
+    verbose: bool,
+    record: Path | None,
+    history: Path | None,
+    shrinks: bool,
 ) -> int:
     lines: list[str] = []
     outcome = play(
@@ -252,7 +282,11 @@ def _read(path: Path) -> SeedFile:
 
 def _record(path: Path, outcome: Outcome) -> None:
     file = SeedFile(
-        product_version(), outcome.number, outcome.setting, plan=outcome.plan, digest=outcome.digest,
+        product_version(),
+        outcome.number,
+        outcome.setting,
+        plan=outcome.plan,
+        digest=outcome.digest,
         violation=outcome.violation,
     )
     _write(path, file.encode())
@@ -294,10 +328,13 @@ def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Fo
 
 def _failure(outcome: Outcome) -> str:
     tail = [line for line in outcome.tail if not _FRAME.search(line)][-TAIL_SHOWN:]
-    return "\n".join([
-        *tail, f"quorate: seed {outcome.number} failed: {_first_line(outcome)}",
-        f"repeat it with: {repeat_command(outcome.number, outcome.setting)}",
-    ])
+    return "\n".join(
+        [
+            *tail,
+            f"quorate: seed {outcome.number} failed: {_first_line(outcome)}",
+            f"repeat it with: {repeat_command(outcome.number, outcome.setting)}",
+        ]
+    )
 
 
 class Totals:
@@ -325,7 +362,10 @@ class Totals:
 
     def rows(self, seconds: float) -> Iterator[Row]:
         sums = {
-            "seeds": self.seeds, "failures": self.failures, **self._sums, "seconds": round(seconds, 1),
+            "seeds": self.seeds,
+            "failures": self.failures,
+            **self._sums,
+            "seconds": round(seconds, 1),
             "seeds an hour": round(self.seeds * 3600 / seconds),
         }
         for name, count in sums.items():

@@ -68,9 +68,7 @@ async def support_bundle(
     return DONE
 
 
-async def _ask(
-    node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]
-) -> None:
+async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]) -> None:
     """Adds what a node tells about itself."""
     name = node["name"]
     problems[name] = f"no answer within {NODE_S:g} s"

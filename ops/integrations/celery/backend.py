@@ -199,7 +199,12 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Storing states ---------------------------------------------------------------------------------
 
     def _store_result(
-        self, task_id: str, result: Any, state: str, traceback: str | None = None, request: Any = None,
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: str | None = None,
+        request: Any = None,
         **kwargs: Any,
     ) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
@@ -280,7 +285,10 @@ class Backend(BaseKeyValueStoreBackend):
         return meta
 
     def wait_for_pending(
-        self, result: Any, callback: Callable[..., object] | None = None, propagate: bool = True,
+        self,
+        result: Any,
+        callback: Callable[..., object] | None = None,
+        propagate: bool = True,
         **options: Any,
     ) -> Any:
         """Implements ``AsyncResult.get``."""
@@ -310,9 +318,14 @@ class Backend(BaseKeyValueStoreBackend):
                     yield _outcome(members[at])
 
     def get_many(
-        self, task_ids: Iterable[str], timeout: float | None = None, interval: float | None = 0.5,
-        no_ack: bool = True, on_message: Callable[[Meta], object] | None = None,
-        on_interval: Callable[[], object] | None = None, max_iterations: int | None = None,
+        self,
+        task_ids: Iterable[str],
+        timeout: float | None = None,
+        interval: float | None = 0.5,
+        no_ack: bool = True,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        max_iterations: int | None = None,
         READY_STATES: Collection[str] = states.READY_STATES,
     ) -> Iterator[tuple[str, Meta]]:
         """Yields the ids and records of tasks as they finish. Calls ``on_message`` with each state that it

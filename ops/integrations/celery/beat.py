@@ -228,8 +228,13 @@ class Scheduler(beat.Scheduler):
                 check_name(name)
                 entry = periodic(stored.value)
                 self._added[name] = self.Entry(
-                    name, entry.task, schedule=entry.schedule(self.app), args=entry.args, kwargs=entry.kwargs,
-                    options=entry.options, app=self.app,
+                    name,
+                    entry.task,
+                    schedule=entry.schedule(self.app),
+                    args=entry.args,
+                    kwargs=entry.kwargs,
+                    options=entry.options,
+                    app=self.app,
                 )
             except (OverflowError, ValueError) as error:
                 _report_invalid(name, error)
@@ -349,7 +354,11 @@ class Scheduler(beat.Scheduler):
         if self._stored.runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
             logger.warning(
                 "beat: missed run %d of %r at %s (%s): the task %s may not have been sent",
-                run.number, run.entry, run.at, run.reason, run.task_id,
+                run.number,
+                run.entry,
+                run.at,
+                run.reason,
+                run.task_id,
             )
             self._trim_missed()
 

@@ -33,8 +33,10 @@ class Broker:
             found = {name: topology.work_queue(name).stats(timeout=timeout) for name in names}
         return [
             {
-                "name": name, "messages": stats.ready + stats.delayed + stats.assigned,
-                "messages_ready": stats.ready, "messages_unacknowledged": stats.assigned,
+                "name": name,
+                "messages": stats.ready + stats.delayed + stats.assigned,
+                "messages_ready": stats.ready,
+                "messages_unacknowledged": stats.assigned,
             }
             for name, stats in found.items()
         ]

@@ -164,8 +164,15 @@ class Timetable:
         return self.stored.runs
 
     def put(
-        self, name: str, task: str, *, every: float | timedelta | None = None, cron: str | None = None,
-        timezone: str | None = None, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None,
+        self,
+        name: str,
+        task: str,
+        *,
+        every: float | timedelta | None = None,
+        cron: str | None = None,
+        timezone: str | None = None,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
         options: Mapping[str, Any] | None = None,
     ) -> None:
         """Adds or replaces an entry. It takes the place of an entry of that name in ``beat_schedule``.
@@ -179,7 +186,12 @@ class Timetable:
             raise ValueError(f"args is {args!r}; give a list, such as [{args!r}]")  # noqa: TRY004
         seconds = every.total_seconds() if isinstance(every, timedelta) else every
         entry = Periodic(
-            task, every=seconds, cron=cron, timezone=timezone, args=list(args), kwargs=dict(kwargs or {}),
+            task,
+            every=seconds,
+            cron=cron,
+            timezone=timezone,
+            args=list(args),
+            kwargs=dict(kwargs or {}),
             options=dict(options or {}),
         )
         entry.schedule(self._app)

@@ -60,13 +60,35 @@ class SlotExport:
     """The rows of slots on their way to another group, and what changes meanwhile."""
 
     __slots__ = (
-        "_context", "_digest", "_dirty", "_drops", "_is_frozen", "_original", "_rows", "_sessions", "_slots",
-        "_staged", "_table", "_timers", "_to_copy", "attempt", "chunks", "move", "slots",
+        "_context",
+        "_digest",
+        "_dirty",
+        "_drops",
+        "_is_frozen",
+        "_original",
+        "_rows",
+        "_sessions",
+        "_slots",
+        "_staged",
+        "_table",
+        "_timers",
+        "_to_copy",
+        "attempt",
+        "chunks",
+        "move",
+        "slots",
     )
 
     def __init__(
-        self, move: int, attempt: int, slots: Mapping[int, int], *, rows: Rows, owned: Slots,
-        sessions: SessionTable, context: HostContext,
+        self,
+        move: int,
+        attempt: int,
+        slots: Mapping[int, int],
+        *,
+        rows: Rows,
+        owned: Slots,
+        sessions: SessionTable,
+        context: HostContext,
     ) -> None:
         self.move: Final = move
         self.attempt: Final = attempt

@@ -130,8 +130,16 @@ class Moves:
     )
 
     def __init__(
-        self, rows: Rows, tables: Tables, slots: Slots, sessions: SessionTable, *, instances: Instances,
-        histories: Histories, context: HostContext, arrived: list[SessionInfo],
+        self,
+        rows: Rows,
+        tables: Tables,
+        slots: Slots,
+        sessions: SessionTable,
+        *,
+        instances: Instances,
+        histories: Histories,
+        context: HostContext,
+        arrived: list[SessionInfo],
     ) -> None:
         self._rows: Final = rows
         self._tables: Final = tables
@@ -409,7 +417,12 @@ class Moves:
         """Starts to copy slots, given with their epochs, for a move to another group. They may be frozen
         already. Call it between a flush's write and the next flush."""
         export = SlotExport(
-            move, attempt, slots, rows=self._rows, owned=self._slots, sessions=self._sessions,
+            move,
+            attempt,
+            slots,
+            rows=self._rows,
+            owned=self._slots,
+            sessions=self._sessions,
             context=self._context,
         )
         if self._tables.is_clean:

@@ -100,7 +100,12 @@ class Barrier(Handle):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, parties: int | None = None,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        parties: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         if parties is not None and not 1 <= check_int64(parties, "parties") <= WAITERS_MAX:

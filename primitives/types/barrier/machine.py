@@ -180,20 +180,27 @@ class BarrierMachine(CheckedMachine):
     OPERATIONS = Operations(
         {
             Op.WAIT: Operation(
-                "WAIT", deferred=True, space=Space.NEEDED,
+                "WAIT",
+                deferred=True,
+                space=Space.NEEDED,
                 answer="a passage, when all parties wait. CONDITION: the barrier is broken, or was reset",
             ),
             Op.ABORT: Operation("ABORT", space=Space.FREES, doc="Breaks the barrier"),
             Op.RESET: Operation(
-                "RESET", space=Space.NEEDED,
-                doc="Repairs the barrier. Calls that wait are answered CONDITION",
+                "RESET", space=Space.NEEDED, doc="Repairs the barrier. Calls that wait are answered CONDITION"
             ),
             Op.ENTER: Operation(
-                "ENTER", deferred=True, space=Space.NEEDED,
+                "ENTER",
+                deferred=True,
+                space=Space.NEEDED,
                 answer="a passage, when all parties have entered. Its ticket is the party's token",
             ),
             Op.LEAVE: Operation(
-                "LEAVE", TOKEN, deferred=True, by_holder=True, space=Space.FREES,
+                "LEAVE",
+                TOKEN,
+                deferred=True,
+                by_holder=True,
+                space=Space.FREES,
                 answer="when all parties of the round have left. CONDITION: this party of this session has"
                 " left",
             ),
@@ -203,7 +210,7 @@ class BarrierMachine(CheckedMachine):
             QueryOp.STATE: Operation(
                 "STATE",
                 answer="parties needed u64, calls of WAIT that wait u64, broken u8, parties in the round u64",
-            ),
+            )
         },
         has_capacity=True,
         level=LEVEL_OF_MORE_TYPES,

@@ -48,14 +48,14 @@ class CounterMachine(Machine):
             Op.SET: Operation("SET", INTEGER, space=Space.TAKES),
             Op.ADD: Operation("ADD", INTEGER, space=Space.TAKES, answer="the new number, 8 bytes, signed"),
             Op.COMPARE_AND_SET: Operation(
-                "COMPARE_AND_SET", Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
+                "COMPARE_AND_SET",
+                Number("old", INT_MIN, INT_MAX),
+                Number("new", INT_MIN, INT_MAX),
                 space=Space.TAKES,
                 answer="CONDITION: it is another",
             ),
         },
-        {
-            QueryOp.GET: Operation("GET", answer="the number, 8 bytes, signed; 0 if never set"),
-        },
+        {QueryOp.GET: Operation("GET", answer="the number, 8 bytes, signed; 0 if never set")},
         once=(),
     )
 

@@ -84,8 +84,14 @@ class CounterMap(KeyedHandle):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        partitions: int | None = None,
+        pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(port, namespace, name, partitions=created, config=config, read=read)
@@ -111,7 +117,8 @@ class CounterMap(KeyedHandle):
         numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
         return {
             name: int(NUMBER.unpack(number)[0])
-            for name, number in zip(names, numbers, strict=True) if number is not None
+            for name, number in zip(names, numbers, strict=True)
+            if number is not None
         }
 
     async def set(self, key: Key, n: int) -> int:
@@ -224,8 +231,12 @@ class CounterMap(KeyedHandle):
         entries of one partition is read atomically. An entry that exists throughout comes exactly once;
         one that is added or removed meanwhile may be missing."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda key, row: (read_key(key), _row(key, row)[0]),
-            values=True, read=read or self._read,
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda key, row: (read_key(key), _row(key, row)[0]),
+            values=True,
+            read=read or self._read,
         )
 
     def most_common(
@@ -250,7 +261,12 @@ class CounterMap(KeyedHandle):
         if limit is not None and check_int64(limit, "limit") < 0:
             raise ValueError(f"limit is not negative, as {limit} is")
         return Merge(
-            self._port, self._ref, QueryOp.RANKS, _ranked, descending=descending, read=read or self._read,
+            self._port,
+            self._ref,
+            QueryOp.RANKS,
+            _ranked,
+            descending=descending,
+            read=read or self._read,
             most=limit,
         )
 

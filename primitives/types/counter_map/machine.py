@@ -251,25 +251,34 @@ class CounterMapMachine(Machine):
             Op.SET: Operation("SET", KEY, INTEGER, space=Space.TAKES),
             Op.ADD: Operation("ADD", KEY, INTEGER, space=Space.TAKES, answer="the new number"),
             Op.COMPARE_AND_SET: Operation(
-                "COMPARE_AND_SET", KEY, Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
+                "COMPARE_AND_SET",
+                KEY,
+                Number("old", INT_MIN, INT_MAX),
+                Number("new", INT_MIN, INT_MAX),
                 space=Space.TAKES,
                 answer="CONDITION: it is another",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", WANTED_KEY, space=Space.FREES,
-                answer="the number. CONDITION: no entry",
+                "REMOVE", WANTED_KEY, space=Space.FREES, answer="the number. CONDITION: no entry"
             ),
             Op.DISCARD: Operation(
-                "DISCARD", WANTED_KEY, Number("n", 1), space=Space.FREES,
+                "DISCARD",
+                WANTED_KEY,
+                Number("n", 1),
+                space=Space.FREES,
                 doc="Subtracts up to `n` from a number above 0, and removes the entry at 0",
                 answer="how much was subtracted",
             ),
             Op.ADD_MANY: Operation(
-                "ADD_MANY", each=(KEY, INTEGER), most=MANY_MAX, space=Space.TAKES,
+                "ADD_MANY",
+                each=(KEY, INTEGER),
+                most=MANY_MAX,
+                space=Space.TAKES,
                 doc="Adds all, or none if a number would leave the range of 64 bits",
             ),
             Op.REMOVE_ZEROS: Operation(
-                "REMOVE_ZEROS", space=Space.FREES,
+                "REMOVE_ZEROS",
+                space=Space.FREES,
                 doc="Removes entries whose number is 0",
                 answer="u32: how many entries were removed; after 150, ask again",
             ),
@@ -278,18 +287,22 @@ class CounterMapMachine(Machine):
         {
             QueryOp.GET: Operation("GET", WANTED_KEY, answer="the number. CONDITION: no entry"),
             QueryOp.GET_MANY: Operation(
-                "GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX,
+                "GET_MANY",
+                each=(WANTED_KEY,),
+                least=1,
+                most=PAGE_ROWS_MAX,
                 answer="like a map's, with numbers",
             ),
             QueryOp.SIZE: SIZE,
             QueryOp.TOTAL: Operation("TOTAL", answer="the sum of all numbers, signed, 16 bytes"),
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_KEY.arguments,
-                answer="a page of entries by key, like a map's",
+                "PAGE", *PAGE_BY_KEY.arguments, answer="a page of entries by key, like a map's"
             ),
             QueryOp.RANKS: Operation(
-                "RANKS", Bytes("after", 0, U64.size + ENCODED_KEY_BYTES_MAX),
-                Number("rows", 1, PAGE_ROWS_MAX), Boolean("descending"),
+                "RANKS",
+                Bytes("after", 0, U64.size + ENCODED_KEY_BYTES_MAX),
+                Number("rows", 1, PAGE_ROWS_MAX),
+                Boolean("descending"),
                 doc="`after` is a rank or empty",
                 answer="a page by rank, without contents. A rank is the number plus 2⁶³, u64, and the key",
             ),

@@ -224,7 +224,12 @@ class Election(WatchedHandle, Generic[V]):
     __slots__ = ("_terms",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))

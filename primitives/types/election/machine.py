@@ -17,14 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.replicated.arguments import (
-    BAD_ARGS,
-    BAD_VALUE,
-    CONDITION,
-    PENDING,
-    TOO_LARGE,
-    bad_op,
-)
+from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.claims import Claim
@@ -280,35 +273,50 @@ class ElectionMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.CAMPAIGN: Operation(
-                "CAMPAIGN", body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, deferred=True, space=Space.NEEDED,
+                "CAMPAIGN",
+                body=Body.VALUE,
+                body_bytes_max=DATA_BYTES_MAX,
+                deferred=True,
+                space=Space.NEEDED,
                 doc="Body: data, a value of up to 64 KiB",
                 answer="the term u64 and the candidate's id u64, when it leads. CONDITION: it was evicted",
             ),
             Op.RESIGN: Operation(
-                "RESIGN", _TERM, space=Space.FREES,
-                answer="CONDITION: this term of this session is over",
+                "RESIGN", _TERM, space=Space.FREES, answer="CONDITION: this term of this session is over"
             ),
             Op.ATTEND: Operation(
-                "ATTEND", _TERM, deferred=True, by_holder=True, space=Space.NEEDED,
+                "ATTEND",
+                _TERM,
+                deferred=True,
+                by_holder=True,
+                space=Space.NEEDED,
                 answer="OK when this term of this session is over",
             ),
             Op.ANOINT: Operation(
-                "ANOINT", _CANDIDATE_ID, space=Space.NEEDED,
+                "ANOINT",
+                _CANDIDATE_ID,
+                space=Space.NEEDED,
                 doc="This candidate leads at once",
                 answer="CONDITION: no such candidate",
             ),
             Op.PROMOTE: Operation(
-                "PROMOTE", _CANDIDATE_ID, space=Space.NEEDED,
+                "PROMOTE",
+                _CANDIDATE_ID,
+                space=Space.NEEDED,
                 doc="This candidate is the next to lead",
                 answer="CONDITION: no such candidate",
             ),
             Op.DEMOTE: Operation(
-                "DEMOTE", _CANDIDATE_ID, space=Space.NEEDED,
+                "DEMOTE",
+                _CANDIDATE_ID,
+                space=Space.NEEDED,
                 doc="This candidate is the last to lead; if it leads, its term ends",
                 answer="CONDITION: no such candidate",
             ),
             Op.EVICT: Operation(
-                "EVICT", _CANDIDATE_ID, space=Space.FREES,
+                "EVICT",
+                _CANDIDATE_ID,
+                space=Space.FREES,
                 doc="Removes the candidate; if it leads, its term ends",
                 answer="CONDITION: no such candidate",
             ),
@@ -319,7 +327,8 @@ class ElectionMachine(Machine):
                 answer="term u64, session number u64, id u64 and data. CONDITION: there is no leader",
             ),
             QueryOp.LEADERSHIP: Operation(
-                "LEADERSHIP", Bytes("after", 8, 8, or_none=True),
+                "LEADERSHIP",
+                Bytes("after", 8, 8, or_none=True),
                 doc="A rank u64 or empty",
                 answer="length u32 of what LEADER answers, or 0; that; a page by rank: session number u64,"
                 " id u64 and data",

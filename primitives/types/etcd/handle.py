@@ -127,7 +127,11 @@ class Etcd(WatchedHandle):
     # --- One entry ------------------------------------------------------------------------------------
 
     async def get(
-        self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
+        self,
+        key: str | bytes,
+        default: bytes | None = None,
+        *,
+        revision: int | None = None,
         read: ReadLevel | None = None,
     ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
@@ -153,9 +157,7 @@ class Etcd(WatchedHandle):
         """Sets the entry if there is none. Returns whether it did."""
         return await self.replace(key, value, revision=0, lease=lease)
 
-    async def replace(
-        self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0
-    ) -> bool:
+    async def replace(self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0) -> bool:
         """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
         whether it did."""
         is_same = EtcdCheck(_key(key), EtcdTarget.MOD, EtcdRelation.EQUAL, check_revision(revision))
@@ -198,9 +200,15 @@ class Etcd(WatchedHandle):
     # --- Ranges ---------------------------------------------------------------------------------------
 
     def range(
-        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
-        prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: str | bytes | None = None,
+        end: str | bytes | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``async for``. None is no bound. ``limit`` is the most entries to return.
@@ -214,8 +222,13 @@ class Etcd(WatchedHandle):
         return EtcdEntries(self._port, self._ref, None if limit == 0 else asked, read or self._read)
 
     async def size(
-        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
-        prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
+        self,
+        start: str | bytes | None = None,
+        end: str | bytes | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
@@ -225,7 +238,10 @@ class Etcd(WatchedHandle):
         return page.total
 
     async def remove_range(
-        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        self,
+        start: str | bytes | None = None,
+        end: str | bytes | None = None,
+        *,
         prefix: str | bytes | None = None,
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
@@ -304,9 +320,15 @@ class Etcd(WatchedHandle):
         return EtcdHistory(oldest, latest)
 
     def watch(
-        self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
-        revision: int | None = None, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None,
+        self,
+        key: str | bytes | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+        position: Position | None = None,
     ) -> Watch:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
@@ -320,8 +342,12 @@ class Etcd(WatchedHandle):
             raise ValueError("a watch begins at a position or at a revision, not both")
         after = None if revision is None else check_revision(revision)
         return self._watch(
-            key=None if key is None else _key(key), prefix=None if prefix is None else _bytes(prefix),
-            previous=previous, progress=progress, buffer_bytes=buffer_bytes, position=position,
+            key=None if key is None else _key(key),
+            prefix=None if prefix is None else _bytes(prefix),
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
+            position=position,
             stream=partial(EtcdChanges, self._port, after),
         )
 

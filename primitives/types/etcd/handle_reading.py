@@ -49,13 +49,20 @@ ENTRY_BYTES: Final = 200
 ATTEMPTS_MAX: Final = 5
 """How often a read of the present begins."""
 _KEPT: Final = {
-    QueryOp.RANGE: QueryOp.RANGE_KEPT, QueryOp.COUNT: QueryOp.COUNT_KEPT, QueryOp.AT: QueryOp.AT_KEPT,
+    QueryOp.RANGE: QueryOp.RANGE_KEPT,
+    QueryOp.COUNT: QueryOp.COUNT_KEPT,
+    QueryOp.AT: QueryOp.AT_KEPT,
 }
 _NOTHING: Final = EtcdPage((), 0, True, b"")
 
 
 async def ask(
-    port: ClientPort, ref: Reference, op: int, args: list[Any], body: bytes = b"", *,
+    port: ClientPort,
+    ref: Reference,
+    op: int,
+    args: list[Any],
+    body: bytes = b"",
+    *,
     read: ReadLevel | None = None,
 ) -> Answer | None:
     """Like ``ClientPort.query``, but raises Compacted for a revision that can no longer be read."""
@@ -82,11 +89,23 @@ class Reading:
     that: see ``machine_revisions.py``. Beyond that, the methods raise Compacted, and set
     :attr:`is_overtaken`."""
 
-    __slots__ = ("_bytes", "_bytes_max", "_command", "_counts", "_held_s", "_is_compacted", "_query",
-                 "is_overtaken")
+    __slots__ = (
+        "_bytes",
+        "_bytes_max",
+        "_command",
+        "_counts",
+        "_held_s",
+        "_is_compacted",
+        "_query",
+        "is_overtaken",
+    )
 
     def __init__(
-        self, query: Query, command: Command | None = None, *, counts: Counts | None = None,
+        self,
+        query: Query,
+        command: Command | None = None,
+        *,
+        counts: Counts | None = None,
         bytes_max: int = 0,
     ) -> None:
         """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` spares
@@ -287,7 +306,12 @@ class EtcdEntries(Paged[EtcdEntry]):
     __slots__ = ("_pages",)
 
     def __init__(
-        self, port: ClientPort, ref: Reference, asked: EtcdRange | None, read: ReadLevel | None = None, *,
+        self,
+        port: ClientPort,
+        ref: Reference,
+        asked: EtcdRange | None,
+        read: ReadLevel | None = None,
+        *,
         is_kept: bool = False,
     ) -> None:
         """``asked`` None: nothing. ``is_kept`` is as for :meth:`Reading.range`."""

@@ -32,7 +32,8 @@ class EarlierSteps:
         order of their keys."""
         start, end = removed.key, removed.range_end
         self._overlapping = [
-            other for other in self._ranges
+            other
+            for other in self._ranges
             if is_within(other.key, start, end) or is_within(start, other.key, other.range_end)
         ]
         self._ranges.append(removed)

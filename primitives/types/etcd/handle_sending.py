@@ -96,7 +96,11 @@ class Sender:
     __slots__ = ("_command", "_is_wide", "_query", "_reading")
 
     def __init__(
-        self, command: Command, reading: Callable[[int], Reading], *, query: Query | None = None,
+        self,
+        command: Command,
+        reading: Callable[[int], Reading],
+        *,
+        query: Query | None = None,
         is_wide: bool = False,
     ) -> None:
         """``reading`` is as for ``until_whole``. With ``query``, a transaction that only reads is no command.

@@ -31,7 +31,9 @@ from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, U64
 
 _KINDS: Final = {
-    PUT_PART: EventKind.PUT, REMOVED_PART: EventKind.REMOVED, EventKind.EXPIRED: EventKind.REMOVED,
+    PUT_PART: EventKind.PUT,
+    REMOVED_PART: EventKind.REMOVED,
+    EventKind.EXPIRED: EventKind.REMOVED,
 }
 
 
@@ -56,8 +58,20 @@ class EtcdChanges:
     If a large range was removed at once, its keys are read at the revision before, so that each has its
     event."""
 
-    __slots__ = ("_earlier", "_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready",
-                 "_ref", "_removed", "_revision", "_stream")
+    __slots__ = (
+        "_earlier",
+        "_filter",
+        "_is_prefix",
+        "_oldest",
+        "_options",
+        "_port",
+        "_previous",
+        "_ready",
+        "_ref",
+        "_removed",
+        "_revision",
+        "_stream",
+    )
 
     def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
         """``options`` are those of ``ClientPort.watch``."""
@@ -134,10 +148,14 @@ class EtcdChanges:
                 self._earlier.change(event.key, _entry(_whole(event.key, event.value)))
             is_oldest = HEAD.unpack_from(event.value)[0] == self._oldest
             old = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
-            self._ready.append(event._replace(
-                revision=HEAD.unpack_from(event.value)[0], kind=_KINDS.get(event.kind, event.kind),
-                value=_whole(event.key, event.value), previous=old,
-            ))
+            self._ready.append(
+                event._replace(
+                    revision=HEAD.unpack_from(event.value)[0],
+                    kind=_KINDS.get(event.kind, event.kind),
+                    value=_whole(event.key, event.value),
+                    previous=old,
+                )
+            )
 
     def _wants(self, key: bytes) -> bool:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
@@ -171,7 +189,9 @@ class EtcdChanges:
             if self._previous and revision != self._oldest:
                 head = HEAD.pack(entry.mod_revision, entry.create_revision, entry.version, entry.lease)
                 old = _whole(key, head + entry.value)
-            found.append(event._replace(
-                revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=old
-            ))
+            found.append(
+                event._replace(
+                    revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=old
+                )
+            )
         self._ready.extend(found)

@@ -1,5 +1,5 @@
-"""The alarms of etcd key spaces. Operators and their tools raise them to stop writes, and disarm them again.
-"""
+"""The alarms of etcd key spaces. Operators and their tools raise them to stop writes, and disarm them
+again."""
 
 from __future__ import annotations
 
@@ -27,8 +27,12 @@ CORRUPT_TEXT: Final = "etcdserver: corrupt cluster"
 TOO_MANY_TEXT: Final = "etcdserver: too many requests"
 
 SET: Final = Operation(
-    "ALARM", Number("member", INT_MIN, INT_MAX), Number("kind", NO_SPACE, CORRUPT), Boolean("raised"),
-    space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES,
+    "ALARM",
+    Number("member", INT_MIN, INT_MAX),
+    Number("kind", NO_SPACE, CORRUPT),
+    Boolean("raised"),
+    space=Space.NEEDED,
+    level=LEVEL_OF_LARGE_KEY_SPACES,
     doc="Raises or disarms an alarm. Kind 1 refuses puts and GRANT; kind 2 all commands but RENEW and ALARM."
     " At most 256 are raised",
     answer="the alarm: i64 member, u8 kind. Nothing if there was none to disarm",

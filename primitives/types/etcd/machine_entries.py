@@ -135,7 +135,8 @@ def entry_passes(asked: EtcdRange, entry: EtcdEntry) -> bool:
 
 def _revisions_pass(asked: EtcdRange, mod: int, created: int) -> bool:
     return (
-        asked.min_mod <= mod and asked.min_create <= created
+        asked.min_mod <= mod
+        and asked.min_create <= created
         and (not asked.max_mod or mod <= asked.max_mod)
         and (not asked.max_create or created <= asked.max_create)
     )

@@ -261,8 +261,17 @@ class _Reading:
 class _Writing(_Reading):
     """Runs the steps of a transaction that may change something."""
 
-    __slots__ = ("_ctx", "_free", "_gone", "_is_sole", "_puts", "_removals", "_removals_max", "_revision",
-                 "_verdicts")
+    __slots__ = (
+        "_ctx",
+        "_free",
+        "_gone",
+        "_is_sole",
+        "_puts",
+        "_removals",
+        "_removals_max",
+        "_revision",
+        "_verdicts",
+    )
 
     def __init__(self, ctx: Context, passing: Passing, verdicts: Verdicts | None) -> None:
         super().__init__(ctx, passing)

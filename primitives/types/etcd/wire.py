@@ -265,8 +265,12 @@ def _add_transaction(parts: list[bytes], transaction: EtcdTransaction) -> None:
     parts.append(_TRANSACTION.pack(len(checks), len(then), len(otherwise)))
     for check in checks:
         parts += (
-            _CHECK.pack(check.target, check.relation, check.number, len(check.key)), check.key,
-            U32.pack(len(check.range_end)), check.range_end, U32.pack(len(check.value)), check.value,
+            _CHECK.pack(check.target, check.relation, check.number, len(check.key)),
+            check.key,
+            U32.pack(len(check.range_end)),
+            check.range_end,
+            U32.pack(len(check.value)),
+            check.value,
         )
     for steps in (then, otherwise):
         for step in steps:
@@ -292,8 +296,14 @@ def _add_step(parts: list[bytes], step: Any) -> None:
 def encode_range(asked: EtcdRange) -> bytes:
     """Encodes a range. Raises struct.error for numbers that do not fit."""
     head = _RANGE.pack(
-        asked.flags, asked.revision, asked.limit, asked.min_mod, asked.max_mod, asked.min_create,
-        asked.max_create, len(asked.key),
+        asked.flags,
+        asked.revision,
+        asked.limit,
+        asked.min_mod,
+        asked.max_mod,
+        asked.min_create,
+        asked.max_create,
+        len(asked.key),
     )
     return b"".join((head, asked.key, U32.pack(len(asked.range_end)), asked.range_end))
 
@@ -337,11 +347,14 @@ class _Reader:
         self.left -= checks + then + otherwise
         if self.left < 0 or depth == 0:
             raise Refused(Refusal.TOO_MANY_STEPS)
-        made: EtcdTransaction = tuple.__new__(EtcdTransaction, (
-            tuple([self.check() for _ in range(checks)]) if checks else (),
-            tuple([self.step(depth) for _ in range(then)]) if then else (),
-            tuple([self.step(depth) for _ in range(otherwise)]) if otherwise else (),
-        ))
+        made: EtcdTransaction = tuple.__new__(
+            EtcdTransaction,
+            (
+                tuple([self.check() for _ in range(checks)]) if checks else (),
+                tuple([self.step(depth) for _ in range(then)]) if then else (),
+                tuple([self.step(depth) for _ in range(otherwise)]) if otherwise else (),
+            ),
+        )
         return made
 
     def check(self) -> EtcdCheck:
@@ -432,7 +445,8 @@ def has_put(transaction: EtcdTransaction) -> bool:
     """Returns whether a step of the transaction may set an entry."""
     return any(
         isinstance(step, EtcdPut) or (isinstance(step, EtcdTransaction) and has_put(step))
-        for steps in (transaction.then, transaction.otherwise) for step in steps
+        for steps in (transaction.then, transaction.otherwise)
+        for step in steps
     )
 
 
@@ -464,9 +478,7 @@ def decode_entries(data: bytes, at: int = 0) -> tuple[EtcdEntry, ...]:
         key_at = at + HEAD.size + 4
         value_at = key_at + U32.unpack_from(data, key_at - 4)[0] + 4
         at = value_at + U32.unpack_from(data, value_at - 4)[0]
-        entries.append(
-            EtcdEntry(data[key_at : value_at - 4], data[value_at:at], mod, create, version, lease)
-        )
+        entries.append(EtcdEntry(data[key_at : value_at - 4], data[value_at:at], mod, create, version, lease))
     return tuple(entries)
 
 
@@ -530,6 +542,16 @@ def rest_of(asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None
 
 
 publish(
-    EtcdCheck, EtcdDelete, EtcdDeleted, EtcdEntry, EtcdFlag, EtcdOutcome, EtcdPage, EtcdPut, EtcdRange,
-    EtcdRelation, EtcdTarget, EtcdTransaction,
+    EtcdCheck,
+    EtcdDelete,
+    EtcdDeleted,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdOutcome,
+    EtcdPage,
+    EtcdPut,
+    EtcdRange,
+    EtcdRelation,
+    EtcdTarget,
+    EtcdTransaction,
 )

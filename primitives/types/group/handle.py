@@ -192,7 +192,10 @@ class _Messages(Taking):
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=partial(_member, codec), key=read_key, page=QueryOp.PAGE, row=partial(_listed, codec),
+        value=partial(_member, codec),
+        key=read_key,
+        page=QueryOp.PAGE,
+        row=partial(_listed, codec),
         kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
     )
 
@@ -240,8 +243,14 @@ class Group(WatchedHandle, Generic[V, M, R]):
     __slots__ = ("_messages", "_replies")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED,
+        reply_type: TypeForm[R] = UNTYPED,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
@@ -301,7 +310,11 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """Iterates over the members by id, with ``async for``. Each page of up to 1,000 members and 256 KiB
         is read atomically."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: _member(self._codec, row), values=True,
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda _, row: _member(self._codec, row),
+            values=True,
             read=read or self._read,
         )
 
@@ -354,16 +367,18 @@ class Group(WatchedHandle, Generic[V, M, R]):
         return replies
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch:
         """Watches the changes from now on: ``async with group.watch() as events``. An event's key is the
         member's id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new
         metadata; ``lost``: its session ended and its grace period began; ``left``. The options are those of
         :meth:`Map.watch`."""
-        return self._watch(
-            position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
-        )
+        return self._watch(position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes)
 
 
 publish(Group, Member, Membership, MembershipEnded, Message, Reply)

@@ -436,7 +436,13 @@ _TO_ID: Final = (Op.JOIN, Op.FORGET, Op.SEND)
 _BY_TOKEN: Final = (Op.LEAVE, Op.UPDATE, Op.RECEIVE, Op.ACKNOWLEDGE)
 _WITH_BODY: Final = (Op.JOIN, Op.UPDATE, Op.SEND, Op.SEND_ANY, Op.ACKNOWLEDGE)
 _ARGUMENTS: Final[dict[int, int]] = {
-    Op.JOIN: 2, Op.LEAVE: 1, Op.UPDATE: 1, Op.FORGET: 1, Op.SEND: 1, Op.SEND_ANY: 0, Op.RECEIVE: 1,
+    Op.JOIN: 2,
+    Op.LEAVE: 1,
+    Op.UPDATE: 1,
+    Op.FORGET: 1,
+    Op.SEND: 1,
+    Op.SEND_ANY: 0,
+    Op.RECEIVE: 1,
     Op.ACKNOWLEDGE: 2,
 }
 """The number of each command's arguments."""
@@ -478,8 +484,14 @@ def _value(
 ) -> Operation:
     """A command whose body is a value."""
     return Operation(
-        name, *arguments, body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, space=space, deferred=deferred,
-        doc=doc, answer=answer,
+        name,
+        *arguments,
+        body=Body.VALUE,
+        body_bytes_max=DATA_BYTES_MAX,
+        space=space,
+        deferred=deferred,
+        doc=doc,
+        answer=answer,
     )
 
 
@@ -491,50 +503,72 @@ class GroupMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.JOIN: _value(
-                "JOIN", KEY, Number("grace", 0, TTL_MS_MAX), space=Space.NEEDED,
+                "JOIN",
+                KEY,
+                Number("grace", 0, TTL_MS_MAX),
+                space=Space.NEEDED,
                 doc="`grace` is in ms. Body: metadata",
                 answer="token u64. CONDITION: a living session has that member",
             ),
             Op.LEAVE: Operation(
-                "LEAVE", TOKEN, space=Space.FREES,
+                "LEAVE",
+                TOKEN,
+                space=Space.FREES,
                 answer="CONDITION: this membership of this session has ended",
             ),
             Op.UPDATE: _value(
-                "UPDATE", TOKEN, space=Space.TAKES,
+                "UPDATE",
+                TOKEN,
+                space=Space.TAKES,
                 doc="Body: metadata",
                 answer="CONDITION: this membership of this session has ended",
             ),
             Op.FORGET: Operation(
-                "FORGET", WANTED_KEY, space=Space.FREES,
+                "FORGET",
+                WANTED_KEY,
+                space=Space.FREES,
                 doc="Removes a lost member",
                 answer="CONDITION: it is present, or no member",
             ),
             Op.SEND: _value(
-                "SEND", WANTED_KEY, deferred=True, space=Space.TAKES,
+                "SEND",
+                WANTED_KEY,
+                deferred=True,
+                space=Space.TAKES,
                 doc="Body: a message",
                 answer="when the member acknowledges it: `ff`, length u16 and id of the member, reply."
                 " CONDITION: it is no member, or left before",
             ),
             Op.SEND_ANY: _value(
-                "SEND_ANY", deferred=True, space=Space.TAKES,
+                "SEND_ANY",
+                deferred=True,
+                space=Space.TAKES,
                 doc="Body: a message",
                 answer="as for SEND, from the member that acknowledged it",
             ),
             Op.RECEIVE: Operation(
-                "RECEIVE", TOKEN, deferred=True, by_holder=True, space=Space.NEEDED,
+                "RECEIVE",
+                TOKEN,
+                deferred=True,
+                by_holder=True,
+                space=Space.NEEDED,
                 doc="Waits for the next message",
                 answer="token u64, the message's number u64, and the message. CONDITION: this membership of"
                 " this session has ended",
             ),
             Op.ACKNOWLEDGE: _value(
-                "ACKNOWLEDGE", TOKEN, Number("message"), space=Space.NEEDED,
+                "ACKNOWLEDGE",
+                TOKEN,
+                Number("message"),
+                space=Space.NEEDED,
                 doc="Body: a reply",
                 answer="CONDITION: this membership of this session has ended, or the sender no longer waits",
             ),
         },
         {
             QueryOp.GET: Operation(
-                "GET", WANTED_KEY,
+                "GET",
+                WANTED_KEY,
                 answer="the member: revision u64, token u64, session number u64, lost u8, length u16 and id,"
                 " metadata. CONDITION: none",
             ),

@@ -50,7 +50,12 @@ class IdGenerator(Handle):
     __slots__ = ("_block", "_blocks", "_is_fetching", "_left")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, block: int = 1000,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        block: int = 1000,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)

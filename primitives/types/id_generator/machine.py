@@ -52,13 +52,13 @@ class IdGeneratorMachine(CheckedMachine):
     OPERATIONS = Operations(
         {
             Op.TAKE: Operation(
-                "TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED,
+                "TAKE",
+                Number("n", 1, BLOCK_MAX),
+                space=Space.NEEDED,
                 answer="the first of n ids that follow one another, u64",
-            ),
+            )
         },
-        {
-            QueryOp.LAST: Operation("LAST", answer="the highest id that was taken, u64; 0: none"),
-        },
+        {QueryOp.LAST: Operation("LAST", answer="the highest id that was taken, u64; 0: none")},
         level=LEVEL_OF_MORE_TYPES,
         once=(),
     )

@@ -105,7 +105,11 @@ class Kv(PinnedHandle[V]):
 
     @overload
     async def get(
-        self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
+        self: Kv[Never],
+        key: Key,
+        default: Any = None,
+        *,
+        revision: int | None = None,
         read: ReadLevel | None = None,
     ) -> Any: ...
     @overload
@@ -140,9 +144,7 @@ class Kv(PinnedHandle[V]):
             refuse_revision_of_missing(self._ref, revision)
         return None if answer is None or answer.code != Code.OK else entry_of(self._codec, answer.result)
 
-    async def contains(
-        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
-    ) -> bool:
+    async def contains(self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return await self.entry(key, revision=revision, read=read) is not None
 
@@ -217,8 +219,14 @@ class Kv(PinnedHandle[V]):
     # --- Ranges ---------------------------------------------------------------------------------------
 
     def range(
-        self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
-        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        revision: int | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -229,8 +237,13 @@ class Kv(PinnedHandle[V]):
         return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
 
     def prefix(
-        self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        prefix: str | bytes,
+        *,
+        revision: int | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
@@ -238,16 +251,26 @@ class Kv(PinnedHandle[V]):
         return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
 
     def pages(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        revision: int | None = None, limit: int | None = None, reverse: bool = False,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
         bounds = Bounds.chosen(start, end, prefix)
         return self._range(
-            lambda key, row: (read_key(key), entry_of(self._codec, row)), bounds, revision, limit=limit,
-            reverse=reverse, read=read,
+            lambda key, row: (read_key(key), entry_of(self._codec, row)),
+            bounds,
+            revision,
+            limit=limit,
+            reverse=reverse,
+            read=read,
         )
 
     def items(
@@ -264,17 +287,36 @@ class Kv(PinnedHandle[V]):
         return read_key(key), value_of(self._codec, row)
 
     def _range(
-        self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, *,
-        read: ReadLevel | None, limit: int | None = None, reverse: bool = False, values: bool = True,
+        self,
+        made: Callable[[bytes, bytes], T],
+        bounds: Bounds,
+        revision: int | None,
+        *,
+        read: ReadLevel | None,
+        limit: int | None = None,
+        reverse: bool = False,
+        values: bool = True,
     ) -> Ranges[T]:
         return Ranges(
-            self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,
-            read=read or self._read, revision=_revision(revision),
+            self._port,
+            self._ref,
+            made,
+            bounds,
+            values=values,
+            limit=limit,
+            reverse=reverse,
+            read=read or self._read,
+            revision=_revision(revision),
         )
 
     async def size(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        revision: int | None = None, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
@@ -338,7 +380,11 @@ class Kv(PinnedHandle[V]):
     def leases(self, *, read: ReadLevel | None = None) -> AsyncIterator[int]:
         """Iterates over the numbers of all leases, oldest first."""
         return Walk(
-            self._port, self._ref, QueryOp.LEASES, lambda number, _: int(U64.unpack(number)[0]), values=False,
+            self._port,
+            self._ref,
+            QueryOp.LEASES,
+            lambda number, _: int(U64.unpack(number)[0]),
+            values=False,
             read=read or self._read,
         )
 
@@ -364,9 +410,16 @@ class Kv(PinnedHandle[V]):
         return KvHistory(oldest, answer.revision, kept_ms / 1000 if kept_ms else None)
 
     def watch(
-        self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
-        position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        key: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        revision: int | None = None,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
@@ -383,8 +436,12 @@ class Kv(PinnedHandle[V]):
         after = None if revision is None else check_revision(revision)
         return self._watch(
             key=None if key is None else encode_key(key),
-            prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
-            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            prefix=None if prefix is None else encode_key(prefix),
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
             stream=partial(Changes, self._port, after),
         )
 

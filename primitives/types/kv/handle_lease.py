@@ -146,9 +146,7 @@ class KvLease(Held):
 
     async def info(self, *, read: ReadLevel | None = None) -> LeaseInfo | None:
         """Returns how long the lease lasts, or None if it has ended."""
-        answer = await self._port.query(
-            self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE
-        )
+        answer = await self._port.query(self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE)
         if answer is None or answer.code != Code.OK:
             return None
         ttl_ms, left_ms = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
@@ -157,8 +155,13 @@ class KvLease(Held):
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the keys of the entries that end with the lease, in order, with ``async for``."""
         return Walk(
-            self._port, self._ref, QueryOp.LEASE_KEYS, lambda key, _: read_key(key), values=False,
-            read=read or LINEARIZABLE, given=(self.token,),
+            self._port,
+            self._ref,
+            QueryOp.LEASE_KEYS,
+            lambda key, _: read_key(key),
+            values=False,
+            read=read or LINEARIZABLE,
+            given=(self.token,),
         )
 
     def __repr__(self) -> str:

@@ -162,9 +162,7 @@ def _encode_check(check: Check, expected: bytes) -> list[Encoded]:
         if relation > 1:
             raise ValueError(f"a value is = or != another one, not {check.relation}")
         found.append((Step.EQUAL + relation, key, b"", 0, expected))
-    for kind, name in (
-        (Step.REVISION, "revision"), (Step.CREATED, "created"), (Step.CHANGES, "changes"),
-    ):
+    for kind, name in ((Step.REVISION, "revision"), (Step.CREATED, "created"), (Step.CHANGES, "changes")):
         number = getattr(check, name)
         if number is not None:
             found.append((kind + relation, key, b"", check_revision(number, name), b""))

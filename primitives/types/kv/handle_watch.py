@@ -55,7 +55,9 @@ def _changed(codec: Codec, data: bytes) -> Any:
 def event_shape(codec: Codec) -> EventShape:
     """Returns how to decode the events of a key space."""
     return EventShape(
-        value=partial(_changed, codec), key=read_key, kinds={RANGE_REMOVED: "range_removed"},
+        value=partial(_changed, codec),
+        key=read_key,
+        kinds={RANGE_REMOVED: "range_removed"},
         page=QueryOp.PAGE,
         row=lambda key, row: (value_of(codec, row), U64.unpack_from(row)[0]) if row else None,
     )

@@ -135,7 +135,8 @@ _TOO_MANY: Final[Result] = (
     f"a transaction has up to {RANGES_MAX} ranges and reads up to {READ_MAX} entries from them".encode(),
 )
 _BUSY: Final[Result] = (
-    Code.OVERLOADED, b"the entries of ranges that were removed just now are still being cleaned up"
+    Code.OVERLOADED,
+    b"the entries of ranges that were removed just now are still being cleaned up",
 )
 
 _START: Final = Bytes("start", 0, _BOUND_BYTES_MAX)
@@ -415,9 +416,14 @@ def _oldest(view: View, args: list[Any]) -> Result:
 
 
 _QUERIES: Final = {
-    QueryOp.GET: _get_entry, QueryOp.SIZE: _size, QueryOp.PAGE: _page, QueryOp.LEASE: _lease,
-    QueryOp.LEASES: _leases, QueryOp.OLDEST: _oldest,
-    QueryOp.LEASE_KEYS: _lease_keys, QueryOp.RANGE: _range,
+    QueryOp.GET: _get_entry,
+    QueryOp.SIZE: _size,
+    QueryOp.PAGE: _page,
+    QueryOp.LEASE: _lease,
+    QueryOp.LEASES: _leases,
+    QueryOp.OLDEST: _oldest,
+    QueryOp.LEASE_KEYS: _lease_keys,
+    QueryOp.RANGE: _range,
 }
 
 
@@ -440,30 +446,42 @@ class KvMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.TRANSACT: _Transact(
-                "TRANSACT", Number("checks", 0, STEPS_MAX), Number("steps", 0, STEPS_MAX),
+                "TRANSACT",
+                Number("checks", 0, STEPS_MAX),
+                Number("steps", 0, STEPS_MAX),
                 each=(Number("kind", 1, Step.GET), _START, _END, Number("number"), Length(or_none=True)),
-                most=STEPS_MAX, body=Body.VALUES, space=Space.TAKES,
+                most=STEPS_MAX,
+                body=Body.VALUES,
+                space=Space.TAKES,
                 doc="Body: the values",
                 answer="a byte, 1 if the checks held; for each step that ran, length u32 and result."
                 " REFUSED: a lease has ended",
             ),
             Op.COMPACT: Operation(
-                "COMPACT", Number("revision", 1), space=Space.FREES,
+                "COMPACT",
+                Number("revision", 1),
+                space=Space.FREES,
                 doc="Earlier revisions can no longer be read. Changes nothing if an earlier call named a"
                 " later revision",
             ),
             Op.KEEP: Operation(
-                "KEEP", Number("ms", 0, TTL_MS_MAX), space=Space.NEEDED,
+                "KEEP",
+                Number("ms", 0, TTL_MS_MAX),
+                space=Space.NEEDED,
                 doc="Whatever is older is compacted automatically; 0: only by COMPACT",
             ),
             Op.GRANT: Operation(
-                "GRANT", Number("ttl", 0, TTL_MS_MAX), space=Space.TAKES,
+                "GRANT",
+                Number("ttl", 0, TTL_MS_MAX),
+                space=Space.TAKES,
                 doc="A new lease, which ends `ttl` ms after its last RENEW; 0: with the session",
                 answer="the lease's number, u64",
             ),
             Op.RENEW: Operation("RENEW", _LEASE, space=Space.NEEDED, answer="CONDITION: it has ended"),
             Op.REVOKE: Operation(
-                "REVOKE", _LEASE, space=Space.FREES,
+                "REVOKE",
+                _LEASE,
+                space=Space.FREES,
                 doc="Ends the lease and removes its entries",
                 answer="from level 9 on a byte 1 if no entry is left. Otherwise timers may still remove"
                 " some: ask LEASE_KEYS until it has none. CONDITION: it has ended",
@@ -471,26 +489,29 @@ class KvMachine(Machine):
         },
         {
             QueryOp.GET: Operation(
-                "GET", WANTED_KEY, _REVISION,
-                answer="the entry. CONDITION: there is none",
+                "GET", WANTED_KEY, _REVISION, answer="the entry. CONDITION: there is none"
             ),
             QueryOp.SIZE: Operation(
-                "SIZE", _START, _END, _REVISION,
+                "SIZE",
+                _START,
+                _END,
+                _REVISION,
                 answer="u64; if a key follows, go on from there, at the same revision",
             ),
             QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of entries"),
             QueryOp.LEASE: Operation(
-                "LEASE", _LEASE,
+                "LEASE",
+                _LEASE,
                 answer="time to live and time left in ms, u64 each; 0: it ends with a session. CONDITION: it"
                 " has ended",
             ),
             QueryOp.LEASES: Operation(
-                "LEASES", *PAGE_BY_INDEX.arguments,
+                "LEASES",
+                *PAGE_BY_INDEX.arguments,
                 answer="a page of leases, whose keys are their numbers, u64",
             ),
             QueryOp.LEASE_KEYS: Operation(
-                "LEASE_KEYS", _LEASE, *PAGE_BY_KEY.arguments,
-                answer="a page of the keys of its entries",
+                "LEASE_KEYS", _LEASE, *PAGE_BY_KEY.arguments, answer="a page of the keys of its entries"
             ),
             QueryOp.OLDEST: Operation(
                 "OLDEST",
@@ -499,7 +520,13 @@ class KvMachine(Machine):
                 " the last one before the gap and the first one after it, u64 each",
             ),
             QueryOp.RANGE: Operation(
-                "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION,
+                "RANGE",
+                _START,
+                _END,
+                _ROWS,
+                Boolean("with contents"),
+                Boolean("reverse"),
+                _REVISION,
                 answer="a page of entries in order",
             ),
         },

@@ -45,7 +45,12 @@ class Latch(Handle):
     __slots__ = ("_first",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, count: int | None = None,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        count: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         config = None if count is None else U64.pack(_checked(count, "count", 1))

@@ -60,22 +60,24 @@ class LatchMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.COUNT_DOWN: Operation(
-                "COUNT_DOWN", Number("n", 1), space=Space.FREES,
-                answer="the count that is left, u64",
+                "COUNT_DOWN", Number("n", 1), space=Space.FREES, answer="the count that is left, u64"
             ),
             Op.WAIT: Operation(
-                "WAIT", deferred=True, space=Space.NEEDED,
+                "WAIT",
+                deferred=True,
+                space=Space.NEEDED,
                 answer="OK when the count is 0. A deferred reply has 12 bytes without meaning",
             ),
             Op.RESET: Operation(
-                "RESET", Number("count"), optional=1, space=Space.NEEDED,
+                "RESET",
+                Number("count"),
+                optional=1,
+                space=Space.NEEDED,
                 doc="Without `count`, restores the count that the latch was created with",
                 answer="the count, u64",
             ),
         },
-        {
-            QueryOp.COUNT: Operation("COUNT", answer="u64"),
-        },
+        {QueryOp.COUNT: Operation("COUNT", answer="u64")},
         has_capacity=True,
         level=LEVEL_OF_MORE_TYPES,
     )

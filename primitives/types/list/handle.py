@@ -27,7 +27,11 @@ def _index(data: bytes) -> int:
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=_index, kinds={INSERTED: "inserted"}, page=QueryOp.PAGE, is_indexed=True,
+        value=codec.read,
+        key=_index,
+        kinds={INSERTED: "inserted"},
+        page=QueryOp.PAGE,
+        is_indexed=True,
         row=lambda _, row: (codec.read(row[ITEM_BYTES:]), int(U64.unpack_from(row)[0])),
     )
 
@@ -195,8 +199,13 @@ class List(PinnedHandle[V]):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: self._codec.read(row[ITEM_BYTES:]),
-            values=True, read=read or self._read, after=U64.pack(start - 1) if start else b"",
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda _, row: self._codec.read(row[ITEM_BYTES:]),
+            values=True,
+            read=read or self._read,
+            after=U64.pack(start - 1) if start else b"",
             most=None if stop is None else max(stop - start, 0),
         )
 
@@ -205,8 +214,13 @@ class List(PinnedHandle[V]):
         return self.slice()
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
@@ -216,7 +230,10 @@ class List(PinnedHandle[V]):
         listed may come in between. So a copy stays correct if it applies each event at its index, and takes
         ``listed`` like ``inserted``."""
         return self._watch(
-            position=position, initial=initial, previous=previous, progress=progress,
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

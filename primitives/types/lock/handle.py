@@ -141,8 +141,14 @@ class Lock(Handle, Acquirer[Grant]):
     __slots__ = ("_blocks", "_delay_ms", "_reentrant")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, reentrant: bool = False,
-        delay: float | None = None, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        reentrant: bool = False,
+        delay: float | None = None,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
         self._reentrant: Final = reentrant

@@ -303,28 +303,33 @@ class LockMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.ACQUIRE: Operation(
-                "ACQUIRE", deferred=True, space=Space.NEEDED,
-                answer="the fencing token, u64",
+                "ACQUIRE", deferred=True, space=Space.NEEDED, answer="the fencing token, u64"
             ),
             Op.TRY_ACQUIRE: Operation(
-                "TRY_ACQUIRE", space=Space.NEEDED,
+                "TRY_ACQUIRE",
+                space=Space.NEEDED,
                 answer="as for ACQUIRE. CONDITION: it is held, or others wait",
             ),
             Op.RELEASE: Operation(
-                "RELEASE", TOKEN, space=Space.FREES,
+                "RELEASE",
+                TOKEN,
+                space=Space.FREES,
                 answer="CONDITION: this grant of this session does not hold the lock",
             ),
             Op.ACQUIRE_DELAYED: Operation(
-                "ACQUIRE_DELAYED", Boolean("wait"), Number("delay", 1, TTL_MS_MAX), deferred=True,
-                level=LEVEL_OF_LOCK_DELAYS, space=Space.NEEDED,
+                "ACQUIRE_DELAYED",
+                Boolean("wait"),
+                Number("delay", 1, TTL_MS_MAX),
+                deferred=True,
+                level=LEVEL_OF_LOCK_DELAYS,
+                space=Space.NEEDED,
                 doc="If the session ends before the release, the lock stays closed for `delay` ms",
                 answer="as ACQUIRE, or as TRY_ACQUIRE if `wait` is false",
             ),
         },
         {
             QueryOp.HOLDER: Operation(
-                "HOLDER",
-                answer="session number u64 and token u64. CONDITION: it is free",
+                "HOLDER", answer="session number u64 and token u64. CONDITION: it is free"
             ),
             QueryOp.WAITING: Operation("WAITING", answer="how many calls wait, u64"),
         },

@@ -88,8 +88,18 @@ def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
 class _Pages(AsyncIterator[LogEntry]):
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
-    __slots__ = ("_cluster", "_codec", "_follows", "_level", "_may_skip", "_port", "_ref", "_rows",
-                 "_turning", "next")
+    __slots__ = (
+        "_cluster",
+        "_codec",
+        "_follows",
+        "_level",
+        "_may_skip",
+        "_port",
+        "_ref",
+        "_rows",
+        "_turning",
+        "next",
+    )
 
     def __init__(
         self, log: Log, start: int, level: ReadLevel, *, may_skip: bool, follows: bool = False
@@ -249,7 +259,10 @@ class _Following(AsyncIterator[LogEntry]):
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=_number, kinds={TRIMMED: "trimmed"}, page=QueryOp.PAGE,
+        value=codec.read,
+        key=_number,
+        kinds={TRIMMED: "trimmed"},
+        page=QueryOp.PAGE,
         row=partial(_listed, codec),
     )
 
@@ -369,8 +382,12 @@ class Log(PinnedHandle[V]):
     def consumers(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, int]]:
         """Iterates over the names of all consumers and their saved positions, with ``async for``."""
         return Walk(
-            self._port, self._ref, QueryOp.CONSUMERS, lambda name, row: (name.decode(), _number(row)),
-            values=True, read=read or self._read,
+            self._port,
+            self._ref,
+            QueryOp.CONSUMERS,
+            lambda name, row: (name.decode(), _number(row)),
+            values=True,
+            read=read or self._read,
         )
 
     async def forget(self, consumer: str) -> bool:
@@ -402,7 +419,11 @@ class Log(PinnedHandle[V]):
             return LogInfo()
         first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
         return LogInfo(
-            first, next, size, max_entries=entries_max or None, max_bytes=bytes_max or None,
+            first,
+            next,
+            size,
+            max_entries=entries_max or None,
+            max_bytes=bytes_max or None,
             max_age=age_ms / 1000 or None,
         )
 
@@ -412,7 +433,11 @@ class Log(PinnedHandle[V]):
         return info.next - info.first
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with log.watch() as events``. An entry that is appended is

@@ -303,25 +303,36 @@ class LogMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.APPEND: Operation(
-                "APPEND", each=(Length(),), least=1, most=APPEND_MAX, body=Body.VALUES, space=Space.TAKES,
+                "APPEND",
+                each=(Length(),),
+                least=1,
+                most=APPEND_MAX,
+                body=Body.VALUES,
+                space=Space.TAKES,
                 doc="Body: the values",
                 answer="the first one's index u64; the others follow it",
             ),
             Op.TRIM: Operation(
-                "TRIM", _INDEX, space=Space.FREES,
-                doc="Removes the entries before this index",
+                "TRIM", _INDEX, space=Space.FREES, doc="Removes the entries before this index"
             ),
             Op.RETAIN: Operation(
-                "RETAIN", Number("entries"), Number("bytes"), Number("age", 0, TTL_MS_MAX), space=Space.FREES,
+                "RETAIN",
+                Number("entries"),
+                Number("bytes"),
+                Number("age", 0, TTL_MS_MAX),
+                space=Space.FREES,
                 doc="What the log keeps at most; 0: no limit",
             ),
             Op.SAVE: Operation(
-                "SAVE", _CONSUMER, _INDEX, Boolean("back"), space=Space.NEEDED,
+                "SAVE",
+                _CONSUMER,
+                _INDEX,
+                Boolean("back"),
+                space=Space.NEEDED,
                 doc="The index that a consumer wants next; it falls only if `back` is true",
             ),
             Op.FORGET: Operation(
-                "FORGET", _CONSUMER, space=Space.FREES,
-                answer="CONDITION: there is no such consumer",
+                "FORGET", _CONSUMER, space=Space.FREES, answer="CONDITION: there is no such consumer"
             ),
         },
         {
@@ -331,21 +342,28 @@ class LogMachine(Machine):
                 " u64 each",
             ),
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_INDEX.arguments,
+                "PAGE",
+                *PAGE_BY_INDEX.arguments,
                 doc="`after` is an index u64",
                 answer="a page by index: revision u64 and value",
             ),
             QueryOp.READ: Operation(
-                "READ", _INDEX, _ROWS,
+                "READ",
+                _INDEX,
+                _ROWS,
                 answer="the first and the next index, u64 each; then a page like that of PAGE, from an index"
                 " on",
             ),
             QueryOp.POSITION: Operation(
-                "POSITION", _CONSUMER,
+                "POSITION",
+                _CONSUMER,
                 answer="the index that it wants next, u64. CONDITION: there is no such consumer",
             ),
             QueryOp.CONSUMERS: Operation(
-                "CONSUMERS", Bytes("after", 0, NAME_BYTES_MAX), _ROWS, Boolean("with contents"),
+                "CONSUMERS",
+                Bytes("after", 0, NAME_BYTES_MAX),
+                _ROWS,
+                Boolean("with contents"),
                 answer="a page by name: what POSITION answers",
             ),
         },

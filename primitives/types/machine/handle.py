@@ -56,7 +56,12 @@ class Machine(WatchedHandle):
     __slots__ = ("_class", "_version")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, kind: type | str | None = None,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        kind: type | str | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         self._class = ""
@@ -88,14 +93,21 @@ class Machine(WatchedHandle):
         return None if answer is None or answer.code != Code.OK else read_value(answer.result)
 
     def watch(
-        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        key: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        position: Position | None = None,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch:
         """Watches what the machine emits from now on: ``async with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`."""
         return self._watch(
             key=None if key is None else encode_key(key),
-            prefix=None if prefix is None else encode_key(prefix), position=position, progress=progress,
+            prefix=None if prefix is None else encode_key(prefix),
+            position=position,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

@@ -36,10 +36,13 @@ VERSION_MAX: Final = 0xFFFF_FFFF
 _ARGUMENTS: Final = (Text("machine"), Number("version", 0, VERSION_MAX), Text("method"))
 
 
-_EXPLAINING: Final = frozenset({
-    "quorate.primitives.wire.codec", "quorate.primitives.wire.durations",
-    "quorate.primitives.types.machine.machine_base",
-})
+_EXPLAINING: Final = frozenset(
+    {
+        "quorate.primitives.wire.codec",
+        "quorate.primitives.wire.durations",
+        "quorate.primitives.types.machine.machine_base",
+    }
+)
 """Modules whose errors tell the caller of a machine what is wrong. Their texts are replicated answers."""
 
 
@@ -222,17 +225,22 @@ class MachineMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.CALL: Operation(
-                "CALL", *_ARGUMENTS, body=Body.VALUE, space=Space.TAKES,
+                "CALL",
+                *_ARGUMENTS,
+                body=Body.VALUE,
+                space=Space.TAKES,
                 doc="Body: the arguments, a list. `version` 0 stands for the one that the machine runs",
                 answer="the result, a value",
-            ),
+            )
         },
         {
             QueryOp.ASK: Operation(
-                "ASK", *_ARGUMENTS, body=Body.VALUE,
+                "ASK",
+                *_ARGUMENTS,
+                body=Body.VALUE,
                 doc="Like CALL, for a method that only reads",
                 answer="the result, a value",
-            ),
+            )
         },
         has_class=True,
         level=LEVEL_OF_MACHINES,

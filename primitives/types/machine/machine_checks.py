@@ -13,37 +13,125 @@ from typing import Final
 
 Definition = ast.ClassDef | ast.FunctionDef
 
-_MODULES: Final = frozenset((
-    "anyio", "asyncio", "datetime", "gc", "http", "inspect", "io", "locale", "multiprocessing", "os",
-    "pathlib", "platform", "random", "requests", "secrets", "select", "shutil", "signal", "socket",
-    "subprocess", "sys", "tempfile", "threading", "time", "trio", "urllib", "uuid", "weakref",
-))
+_MODULES: Final = frozenset(
+    (
+        "anyio",
+        "asyncio",
+        "datetime",
+        "gc",
+        "http",
+        "inspect",
+        "io",
+        "locale",
+        "multiprocessing",
+        "os",
+        "pathlib",
+        "platform",
+        "random",
+        "requests",
+        "secrets",
+        "select",
+        "shutil",
+        "signal",
+        "socket",
+        "subprocess",
+        "sys",
+        "tempfile",
+        "threading",
+        "time",
+        "trio",
+        "urllib",
+        "uuid",
+        "weakref",
+    )
+)
 """Their results depend on the clock, on randomness or on the host."""
-_HARMLESS: Final = frozenset((
-    "datetime.UTC", "datetime.date.fromisoformat", "datetime.datetime.fromisoformat", "datetime.timedelta",
-    "datetime.timezone", "uuid.UUID", "uuid.uuid5",
-))
+_HARMLESS: Final = frozenset(
+    (
+        "datetime.UTC",
+        "datetime.date.fromisoformat",
+        "datetime.datetime.fromisoformat",
+        "datetime.timedelta",
+        "datetime.timezone",
+        "uuid.UUID",
+        "uuid.uuid5",
+    )
+)
 _ROUNDED: Final = frozenset(
-    f"math.{name}" for name in (
-        "acos", "acosh", "asin", "asinh", "atan", "atan2", "atanh", "cbrt", "cos", "cosh", "erf", "erfc",
-        "exp", "exp2", "expm1", "gamma", "lgamma", "log", "log10", "log1p", "log2", "pow", "sin", "sinh",
-        "tan", "tanh",
+    f"math.{name}"
+    for name in (
+        "acos",
+        "acosh",
+        "asin",
+        "asinh",
+        "atan",
+        "atan2",
+        "atanh",
+        "cbrt",
+        "cos",
+        "cosh",
+        "erf",
+        "erfc",
+        "exp",
+        "exp2",
+        "expm1",
+        "gamma",
+        "lgamma",
+        "log",
+        "log10",
+        "log1p",
+        "log2",
+        "pow",
+        "sin",
+        "sinh",
+        "tan",
+        "tanh",
     )
 )
 """Their last digits differ between CPUs and C libraries."""
-_BUILTINS: Final = frozenset((
-    "__import__", "breakpoint", "compile", "eval", "exec", "exit", "globals", "hash", "id", "input", "locals",
-    "open", "quit", "vars",
-))
+_BUILTINS: Final = frozenset(
+    (
+        "__import__",
+        "breakpoint",
+        "compile",
+        "eval",
+        "exec",
+        "exit",
+        "globals",
+        "hash",
+        "id",
+        "input",
+        "locals",
+        "open",
+        "quit",
+        "vars",
+    )
+)
 _ENDINGS: Final = frozenset(("BaseException", "GeneratorExit", "KeyboardInterrupt", "SystemExit"))
 """These end a program unless it catches them."""
-_CONTAINERS: Final = frozenset((
-    "Counter", "OrderedDict", "bytearray", "defaultdict", "deque", "dict", "list", "set",
-))
-_CHANGING: Final = frozenset((
-    "add", "append", "appendleft", "clear", "discard", "extend", "extendleft", "insert", "pop", "popitem",
-    "popleft", "remove", "reverse", "setdefault", "sort", "update",
-))
+_CONTAINERS: Final = frozenset(
+    ("Counter", "OrderedDict", "bytearray", "defaultdict", "deque", "dict", "list", "set")
+)
+_CHANGING: Final = frozenset(
+    (
+        "add",
+        "append",
+        "appendleft",
+        "clear",
+        "discard",
+        "extend",
+        "extendleft",
+        "insert",
+        "pop",
+        "popitem",
+        "popleft",
+        "remove",
+        "reverse",
+        "setdefault",
+        "sort",
+        "update",
+    )
+)
 """Methods that change a list, dict or set."""
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
 """These keep the order of a set."""

@@ -12,24 +12,59 @@ _CHECKS: Final = {
     **dict.fromkeys(("frozenset", "list", "max", "min", "set", "sorted", "sum", "tuple"), "whole"),
     **dict.fromkeys(("all", "any", "dict"), "gathered"),
     **dict.fromkeys(("ascii", "repr", "str"), "shown"),
-    "bytearray": "sized", "bytes": "sized", "filter": "settled",
+    "bytearray": "sized",
+    "bytes": "sized",
+    "filter": "settled",
 }
 """By built-in function: what of ``machine_steps`` its arguments go through."""
-_READERS: Final = frozenset((
-    "array.array", "collections.Counter", "collections.OrderedDict", "collections.deque",
-    "collections.namedtuple", "functools.reduce",
-    "heapq.merge", "heapq.nlargest", "heapq.nsmallest", "itertools.accumulate", "itertools.batched",
-    "itertools.chain", "itertools.combinations", "itertools.combinations_with_replacement",
-    "itertools.compress", "itertools.cycle", "itertools.dropwhile", "itertools.filterfalse",
-    "itertools.groupby", "itertools.islice", "itertools.pairwise", "itertools.permutations",
-    "itertools.product", "itertools.starmap", "itertools.takewhile", "itertools.tee",
-    "itertools.zip_longest",
-))
+_READERS: Final = frozenset(
+    (
+        "array.array",
+        "collections.Counter",
+        "collections.OrderedDict",
+        "collections.deque",
+        "collections.namedtuple",
+        "functools.reduce",
+        "heapq.merge",
+        "heapq.nlargest",
+        "heapq.nsmallest",
+        "itertools.accumulate",
+        "itertools.batched",
+        "itertools.chain",
+        "itertools.combinations",
+        "itertools.combinations_with_replacement",
+        "itertools.compress",
+        "itertools.cycle",
+        "itertools.dropwhile",
+        "itertools.filterfalse",
+        "itertools.groupby",
+        "itertools.islice",
+        "itertools.pairwise",
+        "itertools.permutations",
+        "itertools.product",
+        "itertools.starmap",
+        "itertools.takewhile",
+        "itertools.tee",
+        "itertools.zip_longest",
+    )
+)
 """Functions of other modules that keep the order of a set."""
-_SHOWING: Final = frozenset((
-    "center", "expandtabs", "extend", "extendleft", "fromkeys", "join", "ljust", "replace", "rjust",
-    "to_bytes", "update", "zfill",
-))
+_SHOWING: Final = frozenset(
+    (
+        "center",
+        "expandtabs",
+        "extend",
+        "extendleft",
+        "fromkeys",
+        "join",
+        "ljust",
+        "replace",
+        "rjust",
+        "to_bytes",
+        "update",
+        "zfill",
+    )
+)
 """Methods that keep the order of the set that they are given, or make something of the given length."""
 _OPERATORS: Final[dict[type[ast.operator], str]] = {ast.LShift: "lshift", ast.Mult: "mul", ast.Pow: "pow"}
 """These can make something huge of small operands."""

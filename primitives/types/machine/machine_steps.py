@@ -23,9 +23,27 @@ from quorate.primitives.types.machine.machine_sizes import (
 )
 
 __all__ = [
-    "BrokeRule", "begin", "capped", "caught", "each", "each_settled", "enter", "formatted", "gathered",
-    "leave", "method", "operate", "ordered", "pairs", "remainder", "settled", "shown", "sized", "spec",
-    "step", "whole",
+    "BrokeRule",
+    "begin",
+    "capped",
+    "caught",
+    "each",
+    "each_settled",
+    "enter",
+    "formatted",
+    "gathered",
+    "leave",
+    "method",
+    "operate",
+    "ordered",
+    "pairs",
+    "remainder",
+    "settled",
+    "shown",
+    "sized",
+    "spec",
+    "step",
+    "whole",
 ]
 
 STEPS_MAX: Final = 100_000

@@ -42,12 +42,7 @@ from quorate.primitives.types.map.handle_cached import CachedMap as CachedMap
 from quorate.primitives.types.map.handle_cached import Caching
 from quorate.primitives.types.map.handle_waiting import KeyWait
 from quorate.primitives.types.map.machine import MISSING, Flag, MapMachine, Op, QueryOp
-from quorate.primitives.wire.codec import (
-    Key,
-    decode_value,
-    encode_key,
-    read_key,
-)
+from quorate.primitives.wire.codec import Key, decode_value, encode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.records import U64, Answer
@@ -121,7 +116,9 @@ def find_form(
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=read_key, page=QueryOp.PAGE,
+        value=codec.read,
+        key=read_key,
+        page=QueryOp.PAGE,
         row=lambda key, row: (value_of_row(codec, row), entries.HEADER.unpack_from(row)[0]),
     )
 
@@ -171,8 +168,15 @@ class Map(KeyedHandle[V]):
     __slots__ = ("_bound",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None,
+        pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(
@@ -375,8 +379,8 @@ class Map(KeyedHandle[V]):
         return answer.code == Code.OK
 
     async def _put_again(self, data: bytes, ttl_ms: int) -> bool:
-        """Sets a time to live below level 7: reads the entry, and puts its value again unless it has changed.
-        """
+        """Sets a time to live below level 7: reads the entry, and puts its value again unless it has
+        changed."""
         while True:
             found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
             if found is None or found.code != Code.OK:
@@ -454,7 +458,11 @@ class Map(KeyedHandle[V]):
 
     @overload
     async def compute(
-        self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
+        self: Map[Never],
+        key: Key,
+        function: Callable[[Any], Any],
+        default: Any = None,
+        *,
         ttl: float | None = None,
     ) -> Any: ...
     @overload
@@ -502,7 +510,8 @@ class Map(KeyedHandle[V]):
         contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
         return {
             name: value_of_row(self._codec, content)
-            for name, content in zip(names, contents, strict=True) if content is not None
+            for name, content in zip(names, contents, strict=True)
+            if content is not None
         }
 
     async def put_many(self, items: Mapping[Any, V], *, ttl: float | None = None) -> None:

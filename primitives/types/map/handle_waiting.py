@@ -35,8 +35,12 @@ class KeyWait(Generic[E]):
     and begins anew whenever a watch ends."""
 
     def __init__(
-        self, watch: Callable[..., Watch], read: Callable[[list[Key]], Awaitable[list[E | None]]],
-        revisions: dict[Key, int], *, needs_all: bool,
+        self,
+        watch: Callable[..., Watch],
+        read: Callable[[list[Key]], Awaitable[list[E | None]]],
+        revisions: dict[Key, int],
+        *,
+        needs_all: bool,
     ) -> None:
         """``watch`` takes an encoded ``key`` or ``prefix``. ``revisions`` has what the caller knows of each
         key; 0: no entry. The call ends when one key differs from that, or with ``needs_all`` when all do."""

@@ -84,7 +84,10 @@ class _Values(Paged[Any]):
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=_key, kinds={EMPTIED: "emptied"}, page=QueryOp.PAGE,
+        value=codec.read,
+        key=_key,
+        kinds={EMPTIED: "emptied"},
+        page=QueryOp.PAGE,
         row=lambda key, row: (codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])),
     )
 
@@ -136,8 +139,15 @@ class Multimap(WatchedHandle, Generic[V]):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None,
+        pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         created, config = partitioning(partitions, pinned, None)
         super().__init__(
@@ -249,21 +259,34 @@ class Multimap(WatchedHandle, Generic[V]):
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE,
-            lambda place, row: (_key(place), self._codec.read(row[U64.size :])), values=True,
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda place, row: (_key(place), self._codec.read(row[U64.size :])),
+            values=True,
             read=read or self._read,
         )
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates with ``async for`` over the keys that have values, each once, in no particular order."""
         return Walk(
-            self._port, self._ref, QueryOp.KEYS, lambda place, _: _key(place), values=False,
+            self._port,
+            self._ref,
+            QueryOp.KEYS,
+            lambda place, _: _key(place),
+            values=False,
             read=read or self._read,
         )
 
     def watch(
-        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
-        initial: bool = False, previous: bool = True, progress: bool = False,
+        self,
+        key: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = True,
+        progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with multimap.watch() as events``. Their kinds are:
@@ -280,8 +303,12 @@ class Multimap(WatchedHandle, Generic[V]):
             raise ValueError("a watch takes a key or a prefix, not both")
         within = None if prefix is None else within_place(encode_key(prefix))
         return self._watch(
-            prefix=within if key is None else place(encode_key(key)), position=position, initial=initial,
-            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            prefix=within if key is None else place(encode_key(key)),
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
+            buffer_bytes=buffer_bytes,
         )
 
 

@@ -90,8 +90,14 @@ class Queue(WatchedHandle, Generic[V]):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        capacity: int | None = None, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         if capacity is not None and check_int64(capacity, "capacity") < 1:
             raise ValueError(f"a queue's capacity is from 1, not {capacity}")
@@ -179,8 +185,12 @@ class Queue(WatchedHandle, Generic[V]):
         """Iterates over the elements in their order, with ``async for``, and leaves them in the queue. Each
         page of up to 1,000 elements and 256 KiB is read atomically."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: self._codec.read(row[U64.size :]),
-            values=True, read=read or self._read,
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda _, row: self._codec.read(row[U64.size :]),
+            values=True,
+            read=read or self._read,
         )
 
     def __aiter__(self) -> AsyncIterator[V]:
@@ -188,15 +198,23 @@ class Queue(WatchedHandle, Generic[V]):
         return self.elements()
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with queue.watch() as events``. An element that is offered
         or returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
         key is the element's index, which grows along the queue. The options are those of
         :meth:`Map.watch`."""
         return self._watch(
-            position=position, initial=initial, previous=previous, progress=progress,
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

@@ -255,22 +255,31 @@ class QueueMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.OFFER: Operation(
-                "OFFER", body=Body.VALUE, space=Space.TAKES,
+                "OFFER",
+                body=Body.VALUE,
+                space=Space.TAKES,
                 doc="Body: the value",
                 answer="CONDITION: the queue is full",
             ),
             Op.OFFER_MANY: Operation(
-                "OFFER_MANY", each=(Length(),), most=OFFER_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                "OFFER_MANY",
+                each=(Length(),),
+                most=OFFER_MANY_MAX,
+                body=Body.VALUES,
+                space=Space.TAKES,
                 doc="Body: the values",
                 answer="CONDITION: not all of them fit, and none was added",
             ),
             Op.POLL: Operation(
-                "POLL", space=Space.FREES,
+                "POLL",
+                space=Space.FREES,
                 doc="Removes the first element",
                 answer="index u64 and value. CONDITION: empty",
             ),
             Op.TAKE: Operation(
-                "TAKE", deferred=True, space=Space.NEEDED,
+                "TAKE",
+                deferred=True,
+                space=Space.NEEDED,
                 doc="Like POLL, but waits while the queue is empty",
                 answer="index u64 and value",
             ),
@@ -278,13 +287,12 @@ class QueueMachine(Machine):
         },
         {
             QueryOp.PEEK: Operation(
-                "PEEK",
-                doc="Reads the first element",
-                answer="index u64 and value. CONDITION: empty",
+                "PEEK", doc="Reads the first element", answer="index u64 and value. CONDITION: empty"
             ),
             QueryOp.SIZE: SIZE,
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_INDEX.arguments,
+                "PAGE",
+                *PAGE_BY_INDEX.arguments,
                 doc="`after` is an index u64",
                 answer="a page by index: revision u64 and value",
             ),

@@ -163,9 +163,7 @@ class ReadWriteLock(Handle):
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[ReadWriteHolder]:
         """Iterates over the holders, with ``async for``. Each page of up to 1,000 is read atomically."""
-        return Walk(
-            self._port, self._ref, QueryOp.PAGE, _holder, values=True, read=read or self._read
-        )
+        return Walk(self._port, self._ref, QueryOp.PAGE, _holder, values=True, read=read or self._read)
 
 
 publish(ReadGrant, ReadLock, ReadWriteHolder, ReadWriteLock, WriteGrant, WriteLock)

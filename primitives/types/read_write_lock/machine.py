@@ -45,30 +45,38 @@ class ReadWriteLockMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.READ: Operation(
-                "READ", _WAIT, deferred=True, space=Space.NEEDED,
+                "READ",
+                _WAIT,
+                deferred=True,
+                space=Space.NEEDED,
                 answer="the fencing token, u64. CONDITION: a session writes or waits, and `wait` is false",
             ),
             Op.WRITE: Operation(
-                "WRITE", _WAIT, deferred=True, space=Space.NEEDED,
+                "WRITE",
+                _WAIT,
+                deferred=True,
+                space=Space.NEEDED,
                 answer="as for READ. CONDITION: it is held, and `wait` is false",
             ),
             Op.RELEASE: Operation(
-                "RELEASE", TOKEN, space=Space.FREES,
-                answer="CONDITION: this session does not have that grant",
+                "RELEASE", TOKEN, space=Space.FREES, answer="CONDITION: this session does not have that grant"
             ),
             Op.DOWNGRADE: Operation(
-                "DOWNGRADE", TOKEN, space=Space.NEEDED,
+                "DOWNGRADE",
+                TOKEN,
+                space=Space.NEEDED,
                 doc="It is a grant for reading from now on",
                 answer="CONDITION: as for RELEASE",
             ),
         },
         {
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE.arguments,
+                "PAGE",
+                *PAGE.arguments,
                 doc="`after` is a key or empty",
                 answer="a page of grants: session number u64 and token u64; u64, 1 for reading and 2³² for"
                 " writing",
-            ),
+            )
         },
         level=LEVEL_OF_MORE_TYPES,
     )

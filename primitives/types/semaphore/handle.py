@@ -124,7 +124,12 @@ class Semaphore(Handle, Acquirer[Permit]):
     __slots__ = ("_blocks", "_first")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, permits: int | None = None,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        permits: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         config = None if permits is None else U64.pack(_count(permits))
@@ -198,9 +203,7 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[PermitHolder]:
         """Iterates over the grants, with ``async for``. Each page of up to 1,000 is read atomically."""
-        return Walk(
-            self._port, self._as_it_is(), QueryOp.PAGE, _holder, values=True, read=read or self._read
-        )
+        return Walk(self._port, self._as_it_is(), QueryOp.PAGE, _holder, values=True, read=read or self._read)
 
 
 publish(Permit, PermitCounts, PermitHolder, Semaphore, TooFewPermits)

@@ -37,7 +37,8 @@ PERMITS_MAX: Final = INT_MAX // 2
 PERMITS: Final = Number("permits", 1, PERMITS_MAX)
 _PERMITS: Final = Permits(1)
 _DRAINS: Final[Result] = (
-    Code.OVERLOADED, b"the semaphore was deleted, and its holders have not let go yet: try again later"
+    Code.OVERLOADED,
+    b"the semaphore was deleted, and its holders have not let go yet: try again later",
 )
 
 
@@ -50,29 +51,32 @@ class SemaphoreMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.ACQUIRE: Operation(
-                "ACQUIRE", PERMITS, deferred=True, space=Space.NEEDED,
+                "ACQUIRE",
+                PERMITS,
+                deferred=True,
+                space=Space.NEEDED,
                 answer="the fencing token, u64. CONDITION: there are fewer in all",
             ),
             Op.TRY_ACQUIRE: Operation(
-                "TRY_ACQUIRE", PERMITS, space=Space.NEEDED,
+                "TRY_ACQUIRE",
+                PERMITS,
+                space=Space.NEEDED,
                 answer="as for ACQUIRE. CONDITION: fewer are free, or others wait",
             ),
             Op.RELEASE: Operation(
-                "RELEASE", TOKEN, space=Space.FREES,
-                answer="CONDITION: this session does not have that grant",
+                "RELEASE", TOKEN, space=Space.FREES, answer="CONDITION: this session does not have that grant"
             ),
             Op.RESIZE: Operation(
-                "RESIZE", PERMITS, space=Space.NEEDED,
-                doc="Sets the total number of permits",
+                "RESIZE", PERMITS, space=Space.NEEDED, doc="Sets the total number of permits"
             ),
         },
         {
             QueryOp.STATE: Operation(
-                "STATE",
-                answer="all permits, free ones and requests that wait, u64 each",
+                "STATE", answer="all permits, free ones and requests that wait, u64 each"
             ),
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE.arguments,
+                "PAGE",
+                *PAGE.arguments,
                 doc="`after` is a key or empty",
                 answer="a page of grants: session number u64 and token u64; permits u64",
             ),

@@ -74,8 +74,14 @@ class Set(KeyedHandle):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        partitions: int | None = None,
+        pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         created, config = partitioning(partitions, pinned, self.PARTITIONS)
         super().__init__(port, namespace, name, partitions=created, config=config, read=read)
@@ -173,7 +179,11 @@ class Set(KeyedHandle):
         elements and 256 KiB of one partition is read atomically. An element that exists throughout comes
         exactly once; one that is added or removed meanwhile may be missing."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda element, _: read_key(element), values=False,
+            self._port,
+            self._ref,
+            QueryOp.PAGE,
+            lambda element, _: read_key(element),
+            values=False,
             read=read or self._read,
         )
 

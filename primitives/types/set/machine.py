@@ -165,24 +165,39 @@ class SetMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.ADD: Operation(
-                "ADD", _ELEMENT, TTL, optional=1, space=Space.TAKES, replaces=QueryOp.CONTAINS,
+                "ADD",
+                _ELEMENT,
+                TTL,
+                optional=1,
+                space=Space.TAKES,
+                replaces=QueryOp.CONTAINS,
                 answer="CONDITION: it was there; it has the new time to live",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", WANTED_KEY, space=Space.FREES,
-                answer="CONDITION: it was not there",
+                "REMOVE", WANTED_KEY, space=Space.FREES, answer="CONDITION: it was not there"
             ),
             Op.ADD_ALL: Operation(
-                "ADD_ALL", TTL, each=(_ELEMENT,), most=MANY_MAX, space=Space.TAKES,
+                "ADD_ALL",
+                TTL,
+                each=(_ELEMENT,),
+                most=MANY_MAX,
+                space=Space.TAKES,
                 answer="u32: how many are new",
             ),
             Op.DISCARD_ALL: Operation(
-                "DISCARD_ALL", each=(WANTED_KEY,), most=MANY_MAX, space=Space.FREES,
+                "DISCARD_ALL",
+                each=(WANTED_KEY,),
+                most=MANY_MAX,
+                space=Space.FREES,
                 answer="u32: how many were there",
             ),
             Op.RETAIN: Operation(
-                "RETAIN", AFTER_KEY, Bytes("up to", 0, ENCODED_KEY_BYTES_MAX), each=(WANTED_KEY,),
-                most=MANY_MAX, space=Space.FREES,
+                "RETAIN",
+                AFTER_KEY,
+                Bytes("up to", 0, ENCODED_KEY_BYTES_MAX),
+                each=(WANTED_KEY,),
+                most=MANY_MAX,
+                space=Space.FREES,
                 doc="The elements are in order",
                 answer="u32: how many were removed; then the element to go on after, if any",
             ),
@@ -192,7 +207,8 @@ class SetMachine(Machine):
             QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY, answer="CONDITION: it is not there"),
             QueryOp.SIZE: SIZE,
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_KEY.arguments,
+                "PAGE",
+                *PAGE_BY_KEY.arguments,
                 answer="a page of elements; a content is an entry without value",
             ),
         },

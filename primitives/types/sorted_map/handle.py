@@ -85,9 +85,7 @@ class SortedMap(Map[V]):
         """Returns the first entry after ``key``, or None."""
         return await self._end(Bounds.beside(key, below=False, inclusive=False), False, read)
 
-    async def _end(
-        self, bounds: Bounds, last: bool, read: ReadLevel | None
-    ) -> tuple[Key, V] | None:
+    async def _end(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> tuple[Key, V] | None:
         level = read or self._read
         row = await find_end(self._port, self._ref, bounds, last=last, values=True, read=level)
         return None if row is None else self._item(*row)
@@ -131,8 +129,13 @@ class SortedMap(Map[V]):
         return decode_key(key)
 
     def range(
-        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -143,7 +146,11 @@ class SortedMap(Map[V]):
         return Items(self._range(self._item, Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
-        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        self,
+        prefix: str | bytes,
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
@@ -151,8 +158,14 @@ class SortedMap(Map[V]):
         return Items(self._range(self._item, Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later one.
@@ -173,7 +186,11 @@ class SortedMap(Map[V]):
         return Items(self._range(lambda _, row: value_of_row(self._codec, row), Bounds(), None, False, read))
 
     async def count(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
@@ -199,11 +216,23 @@ class SortedMap(Map[V]):
         return removed
 
     def _range(
-        self, made: Callable[[bytes, bytes], T], bounds: Bounds, limit: int | None, reverse: bool,
-        read: ReadLevel | None, *, values: bool = True,
+        self,
+        made: Callable[[bytes, bytes], T],
+        bounds: Bounds,
+        limit: int | None,
+        reverse: bool,
+        read: ReadLevel | None,
+        *,
+        values: bool = True,
     ) -> Ranges[T]:
         return Ranges(
-            self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,
+            self._port,
+            self._ref,
+            made,
+            bounds,
+            values=values,
+            limit=limit,
+            reverse=reverse,
             read=read or self._read,
         )
 

@@ -99,8 +99,13 @@ class SortedSet(Set):
         return decode_key(key)
 
     def range(
-        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
-        reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
@@ -111,15 +116,25 @@ class SortedSet(Set):
         return Items(self._range(Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
-        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        self,
+        prefix: str | bytes,
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
         return Items(self._range(Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
-        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+        read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later one.
@@ -131,7 +146,11 @@ class SortedSet(Set):
         return self.range(read=read)
 
     async def count(
-        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
@@ -155,11 +174,15 @@ class SortedSet(Set):
             removed += await self.discard_all(page.items)
         return removed
 
-    def _range(
-        self, bounds: Bounds, limit: int | None, reverse: bool, read: ReadLevel | None
-    ) -> Ranges[Key]:
+    def _range(self, bounds: Bounds, limit: int | None, reverse: bool, read: ReadLevel | None) -> Ranges[Key]:
         return Ranges(
-            self._port, self._ref, _element, bounds, values=False, limit=limit, reverse=reverse,
+            self._port,
+            self._ref,
+            _element,
+            bounds,
+            values=False,
+            limit=limit,
+            reverse=reverse,
             read=read or self._read,
         )
 

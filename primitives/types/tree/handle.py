@@ -74,7 +74,9 @@ def _decoded(key: bytes) -> Any:
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=_decoded, page=QueryOp.PAGE,
+        value=codec.read,
+        key=_decoded,
+        page=QueryOp.PAGE,
         row=lambda key, row: (value_of_row(codec, row), HEADER.unpack_from(row)[0]),
     )
 
@@ -124,7 +126,12 @@ class Tree(WatchedHandle, Generic[V]):
     __slots__ = ("_bound",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         codec = codec_of(type, or_none=True)  # The cluster creates missing parents with None.
@@ -132,7 +139,12 @@ class Tree(WatchedHandle, Generic[V]):
         self._bound: Final = BoundEntries()
 
     async def create(
-        self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
+        self,
+        path: str,
+        value: V | None = None,
+        *,
+        recursive: bool = False,
+        session: bool = False,
         sequential: bool = False,
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
@@ -155,7 +167,10 @@ class Tree(WatchedHandle, Generic[V]):
     async def _create(self, path: str, value: V | None, flags: int) -> Answer | None:
         """Returns None if the node exists. Raises NoParent."""
         answer = await self._port.command(
-            self._ref, Op.CREATE, [_node(path), flags], self._codec.encode(value),
+            self._ref,
+            Op.CREATE,
+            [_node(path), flags],
+            self._codec.encode(value),
             deferred=flags & Flag.SESSION != 0,
         )
         if answer.code == Code.OK:
@@ -244,8 +259,13 @@ class Tree(WatchedHandle, Generic[V]):
         """Iterates over the names of the nodes right below ``path``, in order, with ``async for``. Each page
         of up to 1,000 is read atomically. There are none if the node does not exist."""
         return Walk(
-            self._port, self._ref, QueryOp.CHILDREN, lambda key, _: _decoded(key).rpartition("/")[2],
-            values=False, read=read or self._read, given=(_encoded(path),),
+            self._port,
+            self._ref,
+            QueryOp.CHILDREN,
+            lambda key, _: _decoded(key).rpartition("/")[2],
+            values=False,
+            read=read or self._read,
+            given=(_encoded(path),),
         )
 
     def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, V]]:
@@ -253,10 +273,18 @@ class Tree(WatchedHandle, Generic[V]):
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically."""
         data = _encoded(path)
         bounds = Bounds(data, behind(data)) if data != TOP else Bounds()
-        return Items(Ranges(
-            self._port, self._ref, lambda key, row: (_decoded(key), value_of_row(self._codec, row)), bounds,
-            values=True, limit=None, reverse=False, read=read or self._read,
-        ))
+        return Items(
+            Ranges(
+                self._port,
+                self._ref,
+                lambda key, row: (_decoded(key), value_of_row(self._codec, row)),
+                bounds,
+                values=True,
+                limit=None,
+                reverse=False,
+                read=read or self._read,
+            )
+        )
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of nodes."""
@@ -268,8 +296,14 @@ class Tree(WatchedHandle, Generic[V]):
         await self._port.command(self._ref, Op.CLEAR, [])
 
     def watch(
-        self, path: str = "/", *, position: Position | None = None, initial: bool = False,
-        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        path: str = "/",
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`~quorate.Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
@@ -277,7 +311,11 @@ class Tree(WatchedHandle, Generic[V]):
         ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`."""
         return self._watch(
-            prefix=_encoded(path), position=position, initial=initial, previous=previous, progress=progress,
+            prefix=_encoded(path),
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

@@ -264,19 +264,31 @@ class TreeMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.CREATE: Operation(
-                "CREATE", PATH, Flags(Flag.RECURSIVE, Flag.SEQUENTIAL, Flag.SESSION), body=Body.VALUE,
+                "CREATE",
+                PATH,
+                Flags(Flag.RECURSIVE, Flag.SEQUENTIAL, Flag.SESSION),
+                body=Body.VALUE,
                 space=Space.TAKES,
                 doc="Body: the value",
                 answer="the path. CONDITION: it exists; with `01`, the node above does not; with `02`, a"
                 " node above ends with a session",
             ),
             Op.SET: Operation(
-                "SET", PATH, Flags(Flag.IF_REVISION), _REVISION, body=Body.VALUE, space=Space.TAKES,
+                "SET",
+                PATH,
+                Flags(Flag.IF_REVISION),
+                _REVISION,
+                body=Body.VALUE,
+                space=Space.TAKES,
                 doc="Body: the value",
                 answer="CONDITION: no such node, or another revision",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", PATH, Flags(Flag.RECURSIVE, Flag.IF_REVISION), _REVISION, space=Space.FREES,
+                "REMOVE",
+                PATH,
+                Flags(Flag.RECURSIVE, Flag.IF_REVISION),
+                _REVISION,
+                space=Space.FREES,
                 doc="With flag 1, removes up to 150 nodes, children first",
                 answer="a byte if nodes are left: ask again. CONDITION: as SET; with `03`, it has children",
             ),
@@ -287,12 +299,16 @@ class TreeMachine(Machine):
             QueryOp.SIZE: SIZE,
             QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of nodes, parents first"),
             QueryOp.CHILDREN: Operation(
-                "CHILDREN", NodePath(or_top=True), AFTER_KEY, Number("rows", 1, PAGE_ROWS_MAX),
+                "CHILDREN",
+                NodePath(or_top=True),
+                AFTER_KEY,
+                Number("rows", 1, PAGE_ROWS_MAX),
                 Boolean("with contents"),
                 answer="a page of the nodes right below `path`",
             ),
             RangeOp.RANGE: Operation(
-                "RANGE", *RANGE.arguments,
+                "RANGE",
+                *RANGE.arguments,
                 doc="Like RANGE of a sorted map",
                 answer="a page of nodes, parents first",
             ),

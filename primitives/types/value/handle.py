@@ -191,14 +191,22 @@ class Value(PinnedHandle[V]):
         return (await self._port.command(self._ref, Op.UNSET, args)).code == Code.OK
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`."""
         return self._watch(
-            position=position, initial=initial, previous=previous, progress=progress,
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

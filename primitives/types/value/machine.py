@@ -127,29 +127,41 @@ class ValueMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.SET: Operation(
-                "SET", TTL, Flags(Flag.IF_REVISION, Flag.PREVIOUS),
-                Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
-                space=Space.TAKES, replaces=QueryOp.GET,
+                "SET",
+                TTL,
+                Flags(Flag.IF_REVISION, Flag.PREVIOUS),
+                Number("revision", only_with=Flag.IF_REVISION),
+                optional=3,
+                body=Body.VALUE,
+                space=Space.TAKES,
+                replaces=QueryOp.GET,
                 doc="Body: the value",
                 answer="with flag 2 the previous entry, or nothing. CONDITION",
             ),
             Op.COMPARE_AND_SET: Operation(
-                "COMPARE_AND_SET", TTL, Length(), Boolean("or if unset"), body=Body.OLD_AND_NEW,
+                "COMPARE_AND_SET",
+                TTL,
+                Length(),
+                Boolean("or if unset"),
+                body=Body.OLD_AND_NEW,
                 space=Space.TAKES,
                 doc="Body: old value, of that length, and new value. `or if unset`: also if there is no"
                 " value",
                 answer="CONDITION: the value is another",
             ),
             Op.UNSET: Operation(
-                "UNSET", Flags(Flag.IF_REVISION, Flag.PREVIOUS),
-                Number("revision", only_with=Flag.IF_REVISION), space=Space.FREES,
+                "UNSET",
+                Flags(Flag.IF_REVISION, Flag.PREVIOUS),
+                Number("revision", only_with=Flag.IF_REVISION),
+                space=Space.FREES,
                 answer="as SET. CONDITION: it is not set, or another",
             ),
         },
         {
             QueryOp.GET: Operation("GET", answer="the entry. CONDITION: not set"),
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_KEY.arguments,
+                "PAGE",
+                *PAGE_BY_KEY.arguments,
                 answer="a page with the entry under the empty key, or with no row",
             ),
         },

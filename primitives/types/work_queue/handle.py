@@ -145,12 +145,27 @@ class Task(Held, Generic[V]):
 
     WHAT = "a task of"
 
-    __slots__ = ("_ended", "_is_taken", "_retry_ms", "_until", "_verdict", "attempt", "id", "priority",
-                 "value")
+    __slots__ = (
+        "_ended",
+        "_is_taken",
+        "_retry_ms",
+        "_until",
+        "_verdict",
+        "attempt",
+        "id",
+        "priority",
+        "value",
+    )
 
     def __init__(
-        self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None,
-        until: float = math.inf, codec: Codec = PLAIN,
+        self,
+        port: ClientPort,
+        ref: Reference,
+        result: bytes,
+        lease: Lease,
+        retry_ms: int | None,
+        until: float = math.inf,
+        codec: Codec = PLAIN,
     ) -> None:
         id, token, attempt, order = TASK.unpack_from(result)
         super().__init__(port, ref, token, lease)
@@ -300,7 +315,10 @@ class Work(Items[Task[V]]):
 
 def _events(codec: Codec) -> EventShape:
     return EventShape(
-        value=codec.read, key=_number, kinds={RETURNED: "returned", DIED: "died"}, page=QueryOp.PAGE,
+        value=codec.read,
+        key=_number,
+        kinds={RETURNED: "returned", DIED: "died"},
+        page=QueryOp.PAGE,
         row=partial(_listed, codec),
     )
 
@@ -359,8 +377,14 @@ class WorkQueue(WatchedHandle, Generic[V]):
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
-        attempts: int | None = None, read: ReadLevel = LINEARIZABLE,
+        self,
+        port: ClientPort,
+        namespace: str,
+        name: str,
+        *,
+        type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
         if attempts is not None and check_int64(attempts, "attempts") < 1:
             raise ValueError(f"a task has at least 1 attempt, not {attempts}")
@@ -395,9 +419,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
             ids += range(start, start + len(part))
         return ids
 
-    def work(
-        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0
-    ) -> Work[V]:
+    def work(self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0) -> Work[V]:
         """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
         worker has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once.
@@ -458,7 +480,8 @@ class WorkQueue(WatchedHandle, Generic[V]):
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
         return [
             Task(self._port, self._ref, one, lease, retry_ms, until=until, codec=self._codec)
-            for one in series if one is not None
+            for one in series
+            if one is not None
         ]
 
     async def complete_many(self, tasks: Iterable[Task[V]]) -> list[bool]:
@@ -504,7 +527,11 @@ class WorkQueue(WatchedHandle, Generic[V]):
         return [at in held and not task._is_taken for at, task in enumerate(tasks)]
 
     async def set_limits(
-        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        self,
+        *,
+        rate: int | None = None,
+        per: float = 1.0,
+        burst: int | None = None,
         running: int | None = None,
     ) -> None:
         """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
@@ -593,8 +620,13 @@ class WorkQueue(WatchedHandle, Generic[V]):
         return Walk(self._port, self._ref, op, made, values=True, read=read or self._read)
 
     def watch(
-        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
-        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        self,
+        *,
+        position: Position | None = None,
+        initial: bool = False,
+        previous: bool = False,
+        progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with queue.watch() as events``. A task that is submitted
         is ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
@@ -602,7 +634,10 @@ class WorkQueue(WatchedHandle, Generic[V]):
         to live ends; ``cleared`` means all. An event's key is the task's id. The options are those of
         :meth:`Map.watch`."""
         return self._watch(
-            position=position, initial=initial, previous=previous, progress=progress,
+            position=position,
+            initial=initial,
+            previous=previous,
+            progress=progress,
             buffer_bytes=buffer_bytes,
         )
 

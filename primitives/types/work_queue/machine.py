@@ -273,9 +273,12 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
         ctx.emit(EventKind.CLEARED, b"")
         if not state.dropping:
             ctx.arm(0, DROP)
-        save(ctx, state._replace(
-            cleared=state.last, ready=0, delayed=0, assigned=0, dead=0, rank=0, id=0, dropping=True
-        ))
+        save(
+            ctx,
+            state._replace(
+                cleared=state.last, ready=0, delayed=0, assigned=0, dead=0, rank=0, id=0, dropping=True
+            ),
+        )
     return OK
 
 
@@ -363,68 +366,115 @@ class WorkQueueMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.SUBMIT: Operation(
-                "SUBMIT", _PRIORITY, _DELAY, each=(Length(),), least=1, most=SUBMIT_MAX, body=Body.VALUES,
+                "SUBMIT",
+                _PRIORITY,
+                _DELAY,
+                each=(Length(),),
+                least=1,
+                most=SUBMIT_MAX,
+                body=Body.VALUES,
                 space=Space.TAKES,
                 doc="Body: the values",
                 answer="the first task's id u64; the others follow it",
             ),
             Op.TAKE: Operation(
-                "TAKE", _LIMIT, deferred=True, space=Space.NEEDED,
+                "TAKE",
+                _LIMIT,
+                deferred=True,
+                space=Space.NEEDED,
                 doc="Takes the first ready task, which returns after `limit`; 0: never",
                 answer="id u64, token u64, attempt u32, rank u64 and value",
             ),
             Op.COMPLETE: Operation(
-                "COMPLETE", _ID, TOKEN, space=Space.FREES,
+                "COMPLETE",
+                _ID,
+                TOKEN,
+                space=Space.FREES,
                 doc="Removes the task",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.FAIL: Operation(
-                "FAIL", _ID, TOKEN, Number("delay", 0, TTL_MS_MAX, or_none=True), space=Space.NEEDED,
+                "FAIL",
+                _ID,
+                TOKEN,
+                Number("delay", 0, TTL_MS_MAX, or_none=True),
+                space=Space.NEEDED,
                 doc="The task is ready again after `delay`. It is dead if that is null, or if it has no"
                 " attempts left",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.RELEASE: Operation(
-                "RELEASE", _ID, TOKEN, space=Space.NEEDED,
+                "RELEASE",
+                _ID,
+                TOKEN,
+                space=Space.NEEDED,
                 doc="The task is ready again, as if it had not been taken",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.EXTEND: Operation(
-                "EXTEND", _ID, TOKEN, _LIMIT, space=Space.NEEDED,
+                "EXTEND",
+                _ID,
+                TOKEN,
+                _LIMIT,
+                space=Space.NEEDED,
                 doc="Sets a new timeout, from now; 0: none",
                 answer="CONDITION: this session does not have the task under this token",
             ),
             Op.RETRY: Operation(
-                "RETRY", _ID, space=Space.NEEDED,
+                "RETRY",
+                _ID,
+                space=Space.NEEDED,
                 doc="Makes a dead or delayed task ready, with all its attempts",
                 answer="CONDITION: it is neither",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", _ID, space=Space.FREES,
+                "REMOVE",
+                _ID,
+                space=Space.FREES,
                 doc="Removes a task in any state",
                 answer="CONDITION: there is no such task",
             ),
             Op.CLEAR: CLEAR,
             Op.SUBMIT_EXPIRING: Operation(
-                "SUBMIT_EXPIRING", _PRIORITY, _DELAY, Number("ttl", 1, TTL_MS_MAX), each=(Length(),), least=1,
-                most=SUBMIT_MAX, body=Body.VALUES, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS,
+                "SUBMIT_EXPIRING",
+                _PRIORITY,
+                _DELAY,
+                Number("ttl", 1, TTL_MS_MAX),
+                each=(Length(),),
+                least=1,
+                most=SUBMIT_MAX,
+                body=Body.VALUES,
+                space=Space.TAKES,
+                level=LEVEL_OF_TASK_TOOLS,
                 doc="Body: the values. After `ttl`, the tasks are removed instead of waiting",
                 answer="as for SUBMIT",
             ),
             Op.TAKE_MANY: Operation(
-                "TAKE_MANY", _LIMIT, Number("most", 1, MANY_MAX), Boolean("wait"), deferred=True,
-                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+                "TAKE_MANY",
+                _LIMIT,
+                Number("most", 1, MANY_MAX),
+                Boolean("wait"),
+                deferred=True,
+                space=Space.NEEDED,
+                level=LEVEL_OF_TASK_TOOLS,
                 doc="Like TAKE, for 1 to `most` tasks",
                 answer="the byte ff, then for each task `length u32` and what TAKE answers. CONDITION: there"
                 " is none, and `wait` is false",
             ),
             Op.COMPLETE_MANY: Operation(
-                "COMPLETE_MANY", each=(_ID, TOKEN), least=1, most=MANY_MAX, space=Space.FREES,
+                "COMPLETE_MANY",
+                each=(_ID, TOKEN),
+                least=1,
+                most=MANY_MAX,
+                space=Space.FREES,
                 level=LEVEL_OF_TASK_TOOLS,
                 answer="u8 for each: 1 if it was completed, else 0",
             ),
             Op.CLEAR_WAITING: Operation(
-                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES,
+                "CLEAR_WAITING",
+                Number("after"),
+                Number("last"),
+                space=Space.FREES,
                 level=LEVEL_OF_TASK_TOOLS,
                 doc="Removes the ready and delayed ones among the next 100 tasks, up to the id `last`; begin"
                 " with 0 and 0. A `last` of 0 is the latest id",
@@ -432,9 +482,13 @@ class WorkQueueMachine(Machine):
                 " u64 each",
             ),
             Op.SET_LIMITS: Operation(
-                "SET_LIMITS", Number("rate", 0, RATE_MAX), Number("per", 1, TTL_MS_MAX),
-                Number("burst", 1, RATE_MAX), Number("running", 0, RATE_MAX, or_none=True),
-                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+                "SET_LIMITS",
+                Number("rate", 0, RATE_MAX),
+                Number("per", 1, TTL_MS_MAX),
+                Number("burst", 1, RATE_MAX),
+                Number("running", 0, RATE_MAX, or_none=True),
+                space=Space.NEEDED,
+                level=LEVEL_OF_TASK_TOOLS,
                 doc="`rate` tasks start in `per` ms, `burst` of them together, and `running` are assigned at"
                 " most; 0 and null: no limit",
             ),
@@ -446,23 +500,23 @@ class WorkQueueMachine(Machine):
                 " completed so far: u64 each",
             ),
             QueryOp.PAGE: Operation(
-                "PAGE", *PAGE_BY_INDEX.arguments,
+                "PAGE",
+                *PAGE_BY_INDEX.arguments,
                 doc="`after` is an id u64",
                 answer="a page by id: revision u64, rank u64, attempts u32, state u8, when its timer is due"
                 " u64, session number u64, and value",
             ),
             QueryOp.DEAD_PAGE: Operation(
-                "PAGE", *PAGE_BY_INDEX.arguments,
+                "PAGE",
+                *PAGE_BY_INDEX.arguments,
                 doc="`after` is an id u64",
                 answer="as for query 2, of dead tasks only",
             ),
             QueryOp.GET: Operation(
-                "GET", _ID,
-                answer="what PAGE has of it. CONDITION: there is no such task",
+                "GET", _ID, answer="what PAGE has of it. CONDITION: there is no such task"
             ),
             QueryOp.LIMITS: Operation(
-                "LIMITS",
-                answer="rate, per and burst, u64 each; running i64, below 0: no limit",
+                "LIMITS", answer="rate, per and burst, u64 each; running i64, below 0: no limit"
             ),
         },
         has_capacity=True,

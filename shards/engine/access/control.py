@@ -79,10 +79,24 @@ READ_ONLY: Final[dict[str, int]] = {
     **dict.fromkeys(
         ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces"), Right.READ
     ),
-    **dict.fromkeys((
-        "access", "report", "sessions", "session", "session-holds", "backup", "busiest", "clients",
-        "contended", "claims", "held", "use", "view",
-    ), Right.ADMIN),
+    **dict.fromkeys(
+        (
+            "access",
+            "report",
+            "sessions",
+            "session",
+            "session-holds",
+            "backup",
+            "busiest",
+            "clients",
+            "contended",
+            "claims",
+            "held",
+            "use",
+            "view",
+        ),
+        Right.ADMIN,
+    ),
 }
 """The admin operations that change nothing, each with the right that it needs for everything. A client may
 retry them after a timeout. Any other operation counts as a change, is audited, and needs ``Right.ADMIN``."""
@@ -96,7 +110,12 @@ class AccessControl:
     """Knows who the clients of this node are, and what they may do."""
 
     def __init__(
-        self, context: NodeContext, send_request: SendRequest, *, route: Route, audit: Audit,
+        self,
+        context: NodeContext,
+        send_request: SendRequest,
+        *,
+        route: Route,
+        audit: Audit,
         ask: Callable[[str, list[Any], Callable[[int, bytes], object]], object],
     ) -> None:
         """``ask`` sends an admin request of this node itself to a group's leader."""
@@ -186,9 +205,7 @@ class AccessControl:
     def _drop_withdrawn(self) -> None:
         """Drops the requests that were withdrawn, and those of nodes that cannot withdraw them any more."""
         connected_peers = self._connected
-        lost = {
-            node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id
-        }
+        lost = {node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id}
         if lost or connected_peers != self._last_peers:
             self._last_peers = dict(connected_peers)
         if lost or self._withdrawn:
@@ -287,9 +304,7 @@ class AccessControl:
             f"{asked} needs the right {RIGHTS[needed]}, which {guard.caller.user} does not have for "
             f"{shown_name(subject.name)}{space}{REMEDY}"
         )
-        self._audit.note(
-            guard.caller, f"{type_} {operation}", subject.name, Outcome.REFUSED, text
-        )
+        self._audit.note(guard.caller, f"{type_} {operation}", subject.name, Outcome.REFUSED, text)
         return text
 
     # --- Names --------------------------------------------------------------------------------------
@@ -307,9 +322,7 @@ class AccessControl:
                     return True  # The leader refuses it.
                 id = PrimitiveId(asked.slot, args[0]).to_bytes()
                 waiting = waiting._replace(fail=partial(self._answer_id, origin))
-                return self._primitive(
-                    id, Right.READ, (Type.CATALOG, op, True), waiting, has_asked=has_asked
-                )
+                return self._primitive(id, Right.READ, (Type.CATALOG, op, True), waiting, has_asked=has_asked)
             if [type(item) for item in args[:2]] != [str, str]:
                 return True  # Likewise.
             return self._names_query(guard, origin, group, asked)

@@ -61,7 +61,7 @@ class Subjects:
     __slots__ = ("_cluster", "_groups", "_known", "_questions", "_waiting")
 
     def __init__(
-        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: NameQuestions,
+        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: NameQuestions
     ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups

@@ -54,16 +54,36 @@ class Administration:
     """Takes the requests of one node's administrators, and those that other nodes forward to it."""
 
     __slots__ = (
-        "_audit", "_cluster", "_connected", "_groups", "_next_nodes", "_node", "_now_ms", "_observation",
-        "_of_cluster", "_of_groups", "_refusal", "_send_request", "_taken", "_under_way",
+        "_audit",
+        "_cluster",
+        "_connected",
+        "_groups",
+        "_next_nodes",
+        "_node",
+        "_now_ms",
+        "_observation",
+        "_of_cluster",
+        "_of_groups",
+        "_refusal",
+        "_send_request",
+        "_taken",
+        "_under_way",
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Groups, connected_peers: Mapping[NodeId, bytes],
-        next_nodes: Callable[[GroupId], list[NodeId]], send_request: SendRequest,
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Groups,
+        connected_peers: Mapping[NodeId, bytes],
+        next_nodes: Callable[[GroupId], list[NodeId]],
+        send_request: SendRequest,
         refusal: Callable[[Guard, str], str | None],
-        audit: Callable[[Guard, int, str, list[Any], bool], None], under_way: UnderWay,
-        of_groups: GroupAdministration, of_cluster: ClusterAdministration, observation: Observation,
+        audit: Callable[[Guard, int, str, list[Any], bool], None],
+        under_way: UnderWay,
+        of_groups: GroupAdministration,
+        of_cluster: ClusterAdministration,
+        observation: Observation,
     ) -> None:
         """``next_nodes`` names the nodes that may lead a group which is not led here. ``refusal`` says
         why a client may not ask for an operation, and ``audit`` records what it asks for."""

@@ -58,14 +58,28 @@ class ClusterAdministration:
     """Serves requests about the cluster. Each operation takes its arguments behind the group's number 0."""
 
     __slots__ = (
-        "_cluster", "_connected", "_database", "_is_balancing", "_levels", "_node", "_now_ms",
-        "_observations", "_quota_use", "access", "operations",
+        "_cluster",
+        "_connected",
+        "_database",
+        "_is_balancing",
+        "_levels",
+        "_node",
+        "_now_ms",
+        "_observations",
+        "_quota_use",
+        "access",
+        "operations",
     )
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, connected_peers: Mapping[NodeId, bytes],
-        levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
-        is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        connected_peers: Mapping[NodeId, bytes],
+        levels: Mapping[NodeId, Levels],
+        observations: Callable[[int], Observations],
+        is_balancing: Callable[[int], bool],
+        quota_use: Mapping[str, Mapping[str, int]],
         database: Callable[[], Database | None],
     ) -> None:
         """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
@@ -81,11 +95,22 @@ class ClusterAdministration:
         self._now_ms = 0
         self.access: Final = AccessAdministration()
         self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
-            "cluster": self._describe, "plan": self._plan, "upgrade": self._upgrade, "pause": self._pause,
-            "rebalance": self._rebalance, "member-remove": self._remove, "member-replace": self._replace,
-            "spare-after": self._spare_after, "timing": self._timing, "leader-zone": self._leader_zone,
-            "group-add": self._add_groups, "group-remove": self._remove_groups, "group-split": self._split,
-            "slot-move": self._move_slots, "quota-set": self._set_quota, "quotas": self._quotas,
+            "cluster": self._describe,
+            "plan": self._plan,
+            "upgrade": self._upgrade,
+            "pause": self._pause,
+            "rebalance": self._rebalance,
+            "member-remove": self._remove,
+            "member-replace": self._replace,
+            "spare-after": self._spare_after,
+            "timing": self._timing,
+            "leader-zone": self._leader_zone,
+            "group-add": self._add_groups,
+            "group-remove": self._remove_groups,
+            "group-split": self._split,
+            "slot-move": self._move_slots,
+            "quota-set": self._set_quota,
+            "quotas": self._quotas,
             "limits-set": self._set_limits,
             **self.access.operations,
         }
@@ -123,16 +148,19 @@ class ClusterAdministration:
             if group != SYSTEM_GROUP:
                 replicas.update([one.node for one in placed])
                 leaderships[placed[0].node] += 1
-        voters = {
-            one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER
-        }
+        voters = {one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER}
         nodes: list[ClusterMember] = [
             {
-                "node": node, "name": info.name, "state": NODE_STATES[cluster.members[node].state],
-                "connected": self._is_up(node), "replicas": replicas[node],
-                "leaderships": leaderships[node], "votes": node in voters,
+                "node": node,
+                "name": info.name,
+                "state": NODE_STATES[cluster.members[node].state],
+                "connected": self._is_up(node),
+                "replicas": replicas[node],
+                "leaderships": leaderships[node],
+                "votes": node in voters,
                 "takes_over": cluster.members[node].takes_over or None,
-                "labels": dict(cluster.members[node].labels), "client": info.client_address,
+                "labels": dict(cluster.members[node].labels),
+                "client": info.client_address,
                 "peer": info.peer_address,
             }
             for node, info in sorted(cluster.shard_map.nodes.items())
@@ -142,21 +170,28 @@ class ClusterAdministration:
             for move in cluster.moves.values()
         ]
         changing = [
-            group for group, placed in cluster.placements.items()
+            group
+            for group, placed in cluster.placements.items()
             if any(one.role == ReplicaRole.LEAVING for one in placed)
         ]
         database = self._database()
         database_key: DatabaseKey = {} if database is None else {"database": database}
         found: Cluster = {
             **database_key,
-            "level": cluster.level, "paused": bool(cluster.settings.get(Setting.PAUSED)), "nodes": nodes,
+            "level": cluster.level,
+            "paused": bool(cluster.settings.get(Setting.PAUSED)),
+            "nodes": nodes,
             "nodes_left": max(0, cluster.next_node - 1 - len(nodes)),
-            "groups": len(cluster.placements) - 1, "replicas": replicas_wanted(cluster),
-            "changing_groups": len(changing), "moves": moves,
-            "balancing": self._is_balancing(self._now_ms), "slots_left": slots_left(cluster),
+            "groups": len(cluster.placements) - 1,
+            "replicas": replicas_wanted(cluster),
+            "changing_groups": len(changing),
+            "moves": moves,
+            "balancing": self._is_balancing(self._now_ms),
+            "slots_left": slots_left(cluster),
             "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
             "emptied_groups": [int(group) for group in emptied_groups(cluster)],
-            "spare_after_s": spare_after_s(cluster), **describe_timing(timing_of(cluster)),
+            "spare_after_s": spare_after_s(cluster),
+            **describe_timing(timing_of(cluster)),
             "leader_zone": cluster.settings.get(Setting.LEADER_ZONE),
         }
         return Outcome(found)
@@ -236,7 +271,8 @@ class ClusterAdministration:
         nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
         others = [
-            member.node for member in cluster.members.values()
+            member.node
+            for member in cluster.members.values()
             if member.state == NodeState.ACTIVE and member not in leaving
         ]
         if not others:
@@ -302,7 +338,10 @@ class ClusterAdministration:
             records.append(setting_record(Setting.LOSS_ACCEPTED, sorted(accepted & set(cluster.members))))
         records += [member_record(one, one._replace(state=state)) for one in whole]
         value: MemberChange = {
-            "node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck,
+            "node": old.node,
+            "name": name,
+            "state": NODE_STATES[state],
+            "without_quorum": stuck,
         }
         return Outcome(value, records)
 
@@ -317,9 +356,9 @@ class ClusterAdministration:
     def _timing(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[election timeout, heartbeat interval]``, in milliseconds; -1 keeps one as it is."""
         check_types(arguments, [int, int])
-        timing = Timing(*[
-            old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)
-        ])
+        timing = Timing(
+            *[old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)]
+        )
         if objection := timing.objection():
             raise Refusal(objection)
         value = None if timing == USUAL else [timing.election_ms, timing.heartbeat_ms]
@@ -365,7 +404,9 @@ class ClusterAdministration:
         for namespace, limits in sorted(quotas(cluster.settings).items()):
             used = self._quota_use.get(namespace, {})
             row: dict[str, object] = {
-                "namespace": namespace, "keys": used.get(Kind.KEYS), "quota": limits.get(Kind.KEYS),
+                "namespace": namespace,
+                "keys": used.get(Kind.KEYS),
+                "quota": limits.get(Kind.KEYS),
                 "reached": namespace in over,
             }
             for kind in KINDS[1:]:
@@ -401,8 +442,11 @@ class ClusterAdministration:
         _check_running(cluster)
         target, *named = arguments
         # A repeated command may name groups that its first attempt has removed by now.
-        groups = [group for group in named if not SYSTEM_GROUP < group < cluster.next_group
-                  or group in cluster.placements]
+        groups = [
+            group
+            for group in named
+            if not SYSTEM_GROUP < group < cluster.next_group or group in cluster.placements
+        ]
         for group in groups if target < 0 else [target, *groups]:
             _check_group(cluster, group)
         if target in groups:

@@ -43,8 +43,13 @@ class GroupAdministration:
     )
 
     def __init__(
-        self, node: NodeId, touch: Callable[[GroupDriver], None], outbox: Outbox, read_backup: ReadBackup,
-        wait: Callable[[int, Origin], int], reply: Callable[[Origin, Value], None],
+        self,
+        node: NodeId,
+        touch: Callable[[GroupDriver], None],
+        outbox: Outbox,
+        read_backup: ReadBackup,
+        wait: Callable[[int, Origin], int],
+        reply: Callable[[Origin, Value], None],
     ) -> None:
         """``wait`` lets a request wait for its record, and ``reply`` replies to one, see
         ``pending_requests.py``."""
@@ -56,11 +61,15 @@ class GroupAdministration:
         self._reply: Final = reply
         self._now_ms = 0
         self._values: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
-            "group": self._group, "group-transfer": self._transfer, "sessions": self._sessions,
-            "session": self._session, "session-holds": self._holds,
+            "group": self._group,
+            "group-transfer": self._transfer,
+            "sessions": self._sessions,
+            "session": self._session,
+            "session-holds": self._holds,
         }
         self._answered_later: Final[dict[str, Callable[[Origin, GroupDriver, list[Any]], None]]] = {
-            "session-end": self._end_session, "backup": self._backup,
+            "session-end": self._end_session,
+            "backup": self._backup,
         }
         """Operations whose answer needs a log entry or the store."""
         self.operations: Final = frozenset((*self._values, *self._answered_later))
@@ -138,7 +147,9 @@ class GroupAdministration:
         if session is None:
             raise Refusal("the session has just ended", Code.UNAVAILABLE)
         return {
-            "group": driver.group, "id": session.session_id.hex(), "number": number,
+            "group": driver.group,
+            "id": session.session_id.hex(),
+            "number": number,
             "timeout_ms": session.timeout_ms,
             "heard_ms_ago": max(0, self._now_ms - driver.leases.heard_ms(number)),
             "ending": driver.leases.is_expiring(number),
@@ -175,12 +186,22 @@ def describe_replica(driver: GroupDriver) -> GroupReport:
         for replica, node in sorted(driver.leadership.nodes.items())
     ]
     report: GroupReport = {
-        "group": driver.group, "role": ROLES[status.role], "leader": driver.leader_node,
-        "term": status.term, "commit": status.commit, "applied": status.applied,
-        "first": driver.log.first_index(), "last": status.last, "revision": applier.revision,
-        "log_time_ms": applier.log_time_ms, "replicas": replicas,
-        "needs_snapshot": list(status.snapshot_needed), "sessions": len(applier.session_table.alive),
-        "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
+        "group": driver.group,
+        "role": ROLES[status.role],
+        "leader": driver.leader_node,
+        "term": status.term,
+        "commit": status.commit,
+        "applied": status.applied,
+        "first": driver.log.first_index(),
+        "last": status.last,
+        "revision": applier.revision,
+        "log_time_ms": applier.log_time_ms,
+        "replicas": replicas,
+        "needs_snapshot": list(status.snapshot_needed),
+        "sessions": len(applier.session_table.alive),
+        "primitives": names,
+        "more_primitives": more,
+        "overlay_bytes": applier.overlay_bytes,
         "cache_bytes": applier.cache_bytes,
     }
     sequencer = driver.leadership.nodes.get(status.sequencer)

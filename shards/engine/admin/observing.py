@@ -77,9 +77,17 @@ class Observation:
     )
 
     def __init__(
-        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes, clients: Clients,
-        process: Process, status: Callable[[], NodeStatus], journal: Callable[[int, int], JournalPage],
-        busiest: Callable[[int], tuple[dict[Sampled, int], float]], *, connected_peers: Iterable[NodeId],
+        self,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        boot_id: bytes,
+        clients: Clients,
+        process: Process,
+        status: Callable[[], NodeStatus],
+        journal: Callable[[int, int], JournalPage],
+        busiest: Callable[[int], tuple[dict[Sampled, int], float]],
+        *,
+        connected_peers: Iterable[NodeId],
         note_cut: Callable[[int, NodeId], object],
     ) -> None:
         """``connected_peers``: the connected peers. ``note_cut`` takes the time, and a peer that should not
@@ -96,17 +104,24 @@ class Observation:
         self._sampled: Final = busiest
         self._digest: tuple[Access | None, bytes] = None, b""
         self.of_this_node: Final[dict[str, Callable[[], Value]]] = {
-            "replicas": self._replicas, "report": process.report,
+            "replicas": self._replicas,
+            "report": process.report,
         }
         """By operation. They are never forwarded."""
         self.of_nodes: Final[dict[str, Callable[[int, list[Any]], Value]]] = {
-            "observe": self._observe, "clients": self._describe_clients, "use": self._use,
-            "busiest": self._busiest, "view": self._view,
+            "observe": self._observe,
+            "clients": self._describe_clients,
+            "use": self._use,
+            "busiest": self._busiest,
+            "view": self._view,
         }
         """By operation. They take the time, and the arguments behind the node's id."""
         self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
-            "contended": self._contended, "claims": self._claims, "held": self._held,
-            "name": self._name, "namespaces": self._namespaces,
+            "contended": self._contended,
+            "claims": self._claims,
+            "held": self._held,
+            "name": self._name,
+            "namespaces": self._namespaces,
         }
         """By operation. They take the group that this node leads, and the arguments behind its number."""
 
@@ -120,13 +135,16 @@ class Observation:
         _check(arguments, [str, int])
         boot = self._boot_id.hex()
         waiting = [
-            [int(group), count] for group, driver in self._groups.items()
+            [int(group), count]
+            for group, driver in self._groups.items()
             if driver.leads and (count := driver.applying.waiters.deferred)
         ]
         journal = self._journal(now_ms, arguments[1] if arguments[0] == boot else 0)
         return {
-            "status": self._status(), "waiting": waiting,
-            "journal": {"boot": boot, **journal}, **self._process.condition(),
+            "status": self._status(),
+            "waiting": waiting,
+            "journal": {"boot": boot, **journal},
+            **self._process.condition(),
         }
 
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:
@@ -190,13 +208,18 @@ class Observation:
         def listed(counted: Counter[tuple[int, PrimitiveId, bytes]]) -> list[BusyPrimitive]:
             return [
                 {
-                    "id": list(primitive), "name": self._name_in(groups[primitive], primitive),
-                    "type": names()[type_], "key": _key(key), "calls_s": round(count / span_s, 1),
-                } for (type_, primitive, key), count in counted.most_common(BUSIEST_MAX)
+                    "id": list(primitive),
+                    "name": self._name_in(groups[primitive], primitive),
+                    "type": names()[type_],
+                    "key": _key(key),
+                    "calls_s": round(count / span_s, 1),
+                }
+                for (type_, primitive, key), count in counted.most_common(BUSIEST_MAX)
             ]
 
         return {
-            "primitives": listed(primitives), "keys": listed(keys),
+            "primitives": listed(primitives),
+            "keys": listed(keys),
             "sessions": [
                 {"session": session.hex(), "calls_s": round(count / span_s, 1)}
                 for session, count in sessions.most_common(BUSIEST_MAX)
@@ -229,8 +252,11 @@ class Observation:
         slot, primitive, partition = target
         inspection = driver.applier.inspection
         return {
-            "slot": slot, "id": list(primitive), "partition": partition,
-            "type": names().get(inspection.type_of(target), ""), "name": self._name_of(driver, primitive),
+            "slot": slot,
+            "id": list(primitive),
+            "partition": partition,
+            "type": names().get(inspection.type_of(target), ""),
+            "name": self._name_of(driver, primitive),
             "claims": self._listed(driver, target),
         }
 
@@ -244,7 +270,10 @@ class Observation:
     def _listed(self, driver: GroupDriver, target: Target) -> list[Claim]:
         return [
             {
-                "session": session.hex(), "waits": claim.waits, "what": claim.what, "key": _key(claim.key),
+                "session": session.hex(),
+                "waits": claim.waits,
+                "what": claim.what,
+                "key": _key(claim.key),
                 "number": claim.number,
             }
             for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)

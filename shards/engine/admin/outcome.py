@@ -17,7 +17,7 @@ DATABASE_REFUSALS: Final[Mapping[str, str]] = {
     "member-replace": f"{_WHY}, so a process has no replicas to replace; {_START}",
     "spare-after": f"{_WHY}, so it has no spares; `quorate serve --takeover` sets when a standby takes over",
     "group-transfer": f"{_WHY}, so the active process leads all groups; stop it with TERM, and a standby "
-                      "takes over",
+    "takes over",
 }
 """By operation: why it does not apply to a cluster on a database, and what to do instead. ``member-add`` is
 only a key for its command, which sends no request."""

@@ -48,7 +48,11 @@ class Waiting:
     __slots__ = ("asked", "changes", "deadline_ms", "origin", "pieces", "section", "untried", "value")
 
     def __init__(
-        self, origin: Origin, deadline_ms: int, value: bytes, changes: int,
+        self,
+        origin: Origin,
+        deadline_ms: int,
+        value: bytes,
+        changes: int,
         asked: tuple[GroupId, str, list[Any]] | None,
     ) -> None:
         self.origin: Final = origin
@@ -73,12 +77,23 @@ class UnderWay:
     """The requests under way at one node."""
 
     __slots__ = (
-        "_alarm", "_audited", "_next", "_node", "_own", "_send_to_client", "_send_to_peer", "_waiting",
+        "_alarm",
+        "_audited",
+        "_next",
+        "_node",
+        "_own",
+        "_send_to_client",
+        "_send_to_peer",
+        "_waiting",
     )
 
     def __init__(
-        self, node: NodeId, boot_id: bytes, send_to_client: Callable[[int, bytes], None],
-        send_to_peer: SendToPeer, alarm: Callable[[str], object],
+        self,
+        node: NodeId,
+        boot_id: bytes,
+        send_to_client: Callable[[int, bytes], None],
+        send_to_peer: SendToPeer,
+        alarm: Callable[[str], object],
         audited: Callable[[int, int, int, str], None],
     ) -> None:
         """``audited`` gets connection, request, code and text of each reply to a client of this node."""
@@ -102,7 +117,12 @@ class UnderWay:
         return Origin(self._node, _OWN_CONNECTION, self._next)
 
     def wait(
-        self, now_ms: int, origin: Origin, value: bytes = b"", *, changes: int = 1,
+        self,
+        now_ms: int,
+        origin: Origin,
+        value: bytes = b"",
+        *,
+        changes: int = 1,
         asked: tuple[GroupId, str, list[Any]] | None = None,
     ) -> int:
         """Lets a request wait, see :class:`Waiting`. Returns its number here. Raises :class:`Refusal`."""

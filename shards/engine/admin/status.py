@@ -27,7 +27,9 @@ from quorate.shards.replica.system.state import Setting
 
 ADDRESSES_SHOWN_MAX: Final = 20
 ROLES: Final = {
-    Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
+    Role.FOLLOWER: "follower",
+    Role.PRE_CANDIDATE: "pre-candidate",
+    Role.CANDIDATE: "candidate",
     Role.LEADER: "leader",
 }
 GROUPS_SHOWN_MAX: Final = 4096
@@ -39,8 +41,16 @@ class Status:
     """Describes a node."""
 
     __slots__ = (
-        "_callers", "_cluster", "_connected", "_counters", "_differing", "_groups", "_is_ready", "_levels",
-        "_node", "_snapshots",
+        "_callers",
+        "_cluster",
+        "_connected",
+        "_counters",
+        "_differing",
+        "_groups",
+        "_is_ready",
+        "_levels",
+        "_node",
+        "_snapshots",
     )
 
     def __init__(
@@ -118,7 +128,10 @@ class Status:
         is_local = info.id == self._node
         levels = OWN_LEVELS if is_local else self._levels.get(info.id)
         return {
-            "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
+            "node": info.id,
+            "name": info.name,
+            "client": info.client_address,
+            "peer": info.peer_address,
             "connected": is_local or info.id in self._connected,
             "level": None if levels is None else levels.highest,
         }

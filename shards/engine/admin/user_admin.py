@@ -64,9 +64,14 @@ class AccessAdministration:
         self._user = self._token = ""
         """The caller of the request that is being served."""
         self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
-            "access": self._list, "access-switch": self._switch, "user-set": self._set_user,
-            "user-remove": self._remove_user, "role-set": self._set_role, "role-remove": self._remove_role,
-            "token-add": self._add_token, "token-revoke": self._revoke,
+            "access": self._list,
+            "access-switch": self._switch,
+            "user-set": self._set_user,
+            "user-remove": self._remove_user,
+            "role-set": self._set_role,
+            "role-remove": self._remove_role,
+            "token-add": self._add_token,
+            "token-revoke": self._revoke,
         }
 
     def run(self, cluster: ClusterState, operation: str, arguments: list[Any]) -> Outcome:
@@ -98,8 +103,11 @@ class AccessAdministration:
             "roles": [_right(role, grant) for role, grants in sorted(roles.items()) for grant in grants],
             "tokens": [
                 {
-                    "id": token.id, "user": token.user, "created": token.created_s,
-                    "expires": expires.get(token.id), "note": token.note,
+                    "id": token.id,
+                    "user": token.user,
+                    "created": token.created_s,
+                    "expires": expires.get(token.id),
+                    "note": token.note,
                 }
                 for token in sorted(access.tokens.values(), key=lambda token: (token.user, token.created_s))
             ],
@@ -249,9 +257,12 @@ class AccessAdministration:
 
 def _right(role: str, grant: Grant) -> RoleRight:
     return {
-        "role": role, "right": RIGHTS.get(grant.right, "none"), "namespace": grant.namespace,
+        "role": role,
+        "right": RIGHTS.get(grant.right, "none"),
+        "namespace": grant.namespace,
         "type": NAMES.get(grant.type) if grant.type else None,
-        "name": None if grant.is_prefix else grant.name, "prefix": grant.name if grant.is_prefix else None,
+        "name": None if grant.is_prefix else grant.name,
+        "prefix": grant.name if grant.is_prefix else None,
     }
 
 

@@ -35,7 +35,7 @@ class Balancer:
     """This node's part in balancing the cluster."""
 
     def __init__(
-        self, context: NodeContext, send_request: SendRequest, *, unfinished: Callable[[], list[GroupId]],
+        self, context: NodeContext, send_request: SendRequest, *, unfinished: Callable[[], list[GroupId]]
     ) -> None:
         """``unfinished`` returns the groups led here that do not have the members that they should have."""
         self._node: Final = context.node

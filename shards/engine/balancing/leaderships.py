@@ -25,8 +25,11 @@ LOAD_SHARE: Final = 0.25
 
 
 def even_out_leaderships(
-    state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
-    load: Mapping[GroupId, int], changes_max: int,
+    state: ClusterState,
+    groups: Sequence[GroupId],
+    nodes: Mapping[NodeId, NodeUse],
+    load: Mapping[GroupId, int],
+    changes_max: int,
 ) -> list[Change]:
     """New placements of some of ``groups``, whose replicas all stay. Updates the counts of ``nodes``."""
     active = [use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up]
@@ -60,8 +63,12 @@ def even_out_leaderships(
 
 
 def _draw_into_zone(
-    state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
-    preferred: Mapping[NodeId, NodeUse], load: Mapping[GroupId, int], changes_max: int,
+    state: ClusterState,
+    groups: Sequence[GroupId],
+    nodes: Mapping[NodeId, NodeUse],
+    preferred: Mapping[NodeId, NodeUse],
+    load: Mapping[GroupId, int],
+    changes_max: int,
 ) -> list[Change]:
     """Hands groups that another zone should lead to the ``preferred`` nodes."""
     zone = state.settings[Setting.LEADER_ZONE]
@@ -135,9 +142,7 @@ class _Leaderships:
         one: each group with its next node."""
         hosts = _by_host(active, self._nodes)
         fewest, least = min(use.leaderships for use in active), min(hosts.values())
-        sources = [
-            use for use in active if use.leaderships - fewest >= 2 or hosts[use.host] - least >= 2
-        ]
+        sources = [use for use in active if use.leaderships - fewest >= 2 or hosts[use.host] - least >= 2]
         sources.sort(key=_by_leaderships)
         allowed = {use.id for use in active}
         for source in sources:

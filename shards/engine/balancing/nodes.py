@@ -17,8 +17,21 @@ ZONE: Final = "zone"
 class NodeUse:
     """One node, with what the state and the present plan give it."""
 
-    __slots__ = ("host", "id", "incoming", "is_up", "leaderships", "leaving", "load", "name",
-                 "neighbours", "replicas", "state", "takes_over", "zone")
+    __slots__ = (
+        "host",
+        "id",
+        "incoming",
+        "is_up",
+        "leaderships",
+        "leaving",
+        "load",
+        "name",
+        "neighbours",
+        "replicas",
+        "state",
+        "takes_over",
+        "zone",
+    )
 
     def __init__(
         self, node: NodeId, name: str, state: int, takes_over: NodeId, zone: str, is_up: bool

@@ -56,7 +56,8 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
     nodes = state.shard_map.nodes
     replaced = {member.takes_over for member in state.members.values()}
     spares = [
-        member for member in state.members.values()
+        member
+        for member in state.members.values()
         if member.state == NodeState.SPARE and member.node not in seen.away_s
     ]
     used = {one.node for placed in state.placements.values() for one in placed}
@@ -100,7 +101,8 @@ def _groups_needing(
     """The groups that have a voter on these nodes, and no majority on connected ones. A replacement could not
     get their data, so the nodes must return. ``counts_lost``: whether connected nodes count that are lost."""
     connected = {
-        node for node, member in state.members.items()
+        node
+        for node, member in state.members.items()
         if node not in seen.away_s and (counts_lost or member.state != NodeState.LOST)
     }
     return without_majority(state, nodes, connected, seen.voters or {})
@@ -134,8 +136,21 @@ class _Planner:
     """One plan for the replicas of all groups."""
 
     __slots__ = (
-        "_active", "_better", "_candidates", "_central", "_changed", "_limits", "_lost", "_nodes", "_repairs",
-        "_seen", "_settled", "_state", "_steps", "_stuck", "_wanted",
+        "_active",
+        "_better",
+        "_candidates",
+        "_central",
+        "_changed",
+        "_limits",
+        "_lost",
+        "_nodes",
+        "_repairs",
+        "_seen",
+        "_settled",
+        "_state",
+        "_steps",
+        "_stuck",
+        "_wanted",
     )
 
     def __init__(self, state: ClusterState, seen: Observations, limits: Limits) -> None:
@@ -317,7 +332,8 @@ class _Planner:
             elif use.state == NodeState.ACTIVE and use.is_up:
                 learners.append(one)
         voting = {
-            self._nodes[one.node].host for one in placed
+            self._nodes[one.node].host
+            for one in placed
             if one.role == ReplicaRole.VOTER and one not in gone[:1]
         }
         learners = [one for one in learners if self._nodes[one.node].host not in voting]
@@ -401,9 +417,8 @@ class _Planner:
         if old is None:
             if len(good) > self._wanted:
                 self._remove(group, placed, self._surplus(good), "has more replicas than wanted")
-        elif (
-            self._nodes[old.node].state != NodeState.LOST
-            or len(good) >= min(self._wanted, self._active + self._lost)
+        elif self._nodes[old.node].state != NodeState.LOST or len(good) >= min(
+            self._wanted, self._active + self._lost
         ):
             self._remove(group, placed, old, "can do without")
 

@@ -94,6 +94,11 @@ def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
         epochs=old.epochs,
     )
     return state._replace(
-        shard_map=shard_map, members=members, placements=placements, next_replica=next_replica,
-        next_move=next_move, moves={}, settings=settings,
+        shard_map=shard_map,
+        members=members,
+        placements=placements,
+        next_replica=next_replica,
+        next_move=next_move,
+        moves={},
+        settings=settings,
     )

@@ -132,9 +132,7 @@ class Deletions:
         driver = self._groups.all.get(deletion.group)
         if driver is not None and driver.leads:
             knows_highest = driver.applier.level >= LEVEL_OF_SUCCESSION
-            record = FinishDeletion(
-                *deletion.primitive, deletion.highest if knows_highest else Revision(0)
-            )
+            record = FinishDeletion(*deletion.primitive, deletion.highest if knows_highest else Revision(0))
             driver.intake.propose(encode_finish_deletion(record), record, NO_REPLY, self._outbox)
             self._groups.touch(driver)
 

@@ -28,8 +28,7 @@ class HashScheduler:
         self._drivers[driver.group] = driver
 
     def reopened(self, driver: GroupDriver) -> None:
-        """A snapshot has replaced the replica's state. The new driver finishes the old one's hashes.
-        """
+        """A snapshot has replaced the replica's state. The new driver finishes the old one's hashes."""
         if driver.group in self._drivers:
             self._drivers[driver.group] = driver
 

@@ -82,8 +82,8 @@ class MemberChanges:
                 self._advance(now_ms, driver, self._placed(group))
 
     def _placed(self, group: GroupId) -> tuple[PlacedReplica, ...]:
-        """The group's placement; empty if it has none, or while the cluster's level does not allow changes.
-        """
+        """The group's placement; empty if it has none, or while the cluster's level does not allow
+        changes."""
         cluster = self._cluster.state
         if cluster is None or cluster.level < LEVEL_OF_CHANGES:
             return ()
@@ -112,7 +112,8 @@ class MemberChanges:
         newer = replica.last_index - self._committed.setdefault(driver.group, replica.commit)
         lag = min(TRANSFER_LAG_ENTRIES, max(newer, 0))
         return {
-            member: node for member, node in driver.leadership.nodes.items()
+            member: node
+            for member, node in driver.leadership.nodes.items()
             if member == replica.id or (node in connected_peers and replica.is_up_to_date(member, lag))
         }
 

@@ -99,7 +99,14 @@ class Phase:
 
 
 PHASES: Final = (
-    "copying", "freezing", "activating", "publishing", "releasing", "refusing", "thawing", "done",
+    "copying",
+    "freezing",
+    "activating",
+    "publishing",
+    "releasing",
+    "refusing",
+    "thawing",
+    "done",
 )
 
 
@@ -141,7 +148,11 @@ class OutgoingMove:
     """A move whose source group this node leads."""
 
     def __init__(
-        self, context: NodeContext, driver: GroupDriver, move: SlotMove, epochs: dict[int, int],
+        self,
+        context: NodeContext,
+        driver: GroupDriver,
+        move: SlotMove,
+        epochs: dict[int, int],
         sender: MoveSender,
     ) -> None:
         """``epochs``: those of the slots, by the version of group 0's state that lists the move."""
@@ -204,8 +215,12 @@ class OutgoingMove:
     def describe(self) -> dict[str, Any]:
         """Returns the progress in plain values."""
         return {
-            "id": self.id, "source": self.source, "target": self.target, "slots": len(self.slots),
-            "step": PHASES[self.phase], "rows_left": 0 if self._export is None else self._export.left,
+            "id": self.id,
+            "source": self.source,
+            "target": self.target,
+            "slots": len(self.slots),
+            "step": PHASES[self.phase],
+            "rows_left": 0 if self._export is None else self._export.left,
         }
 
     def end(self) -> None:
@@ -437,7 +452,8 @@ class OutgoingMove:
             self._end_export()
             self._enter(Phase.PUBLISH)
         elif (
-            progress.state == MoveState.STAGING and progress.attempt == self.attempt
+            progress.state == MoveState.STAGING
+            and progress.attempt == self.attempt
             and progress.chunks in self._unacknowledged
         ):
             self._repeats = True  # That chunk was lost.

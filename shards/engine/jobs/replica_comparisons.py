@@ -73,7 +73,15 @@ class Window:
     """A marker under way."""
 
     __slots__ = (
-        "began_ms", "boots", "digests", "following", "group", "heard_ms", "is_refused", "missing", "number",
+        "began_ms",
+        "boots",
+        "digests",
+        "following",
+        "group",
+        "heard_ms",
+        "is_refused",
+        "missing",
+        "number",
     )
 
     def __init__(self, group: GroupId, number: int, boots: Mapping[NodeId, bytes], now_ms: int) -> None:
@@ -120,9 +128,12 @@ class ReplicaComparisons:
         that differ from most others, or all if there is no majority, and the same in words."""
         return [
             {
-                "group": group, "nodes": self._names(known.difference.nodes),
+                "group": group,
+                "nodes": self._names(known.difference.nodes),
                 "differs": self._describe(known.difference),
-            } for group, known in sorted(self._compared.items()) if known.difference is not None
+            }
+            for group, known in sorted(self._compared.items())
+            if known.difference is not None
         ]
 
     # --- Beginning ----------------------------------------------------------------------------------

@@ -39,7 +39,15 @@ class HashRequest:
     """The markers under way, and the client requests that their hashes answer."""
 
     __slots__ = (
-        "began_ms", "clients", "has_news", "hashes", "heard_ms", "map_version", "missing", "number", "repeat",
+        "began_ms",
+        "clients",
+        "has_news",
+        "hashes",
+        "heard_ms",
+        "map_version",
+        "missing",
+        "number",
+        "repeat",
     )
 
     def __init__(
@@ -66,7 +74,11 @@ class StateHashes:
     """Collects hashes for this node's clients, and sends those of its own replicas."""
 
     def __init__(
-        self, context: NodeContext, send_request: SendRequest, *, comparisons: ReplicaComparisons,
+        self,
+        context: NodeContext,
+        send_request: SendRequest,
+        *,
+        comparisons: ReplicaComparisons,
         answer: Answer,
     ) -> None:
         """``comparisons`` takes the hashes that no client has asked for."""

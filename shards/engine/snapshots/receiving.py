@@ -76,8 +76,10 @@ class IncomingSnapshot:
     def is_of(self, node: NodeId, message: Message) -> bool:
         """Whether a part with this message belongs to this snapshot."""
         return (
-            self.node == node and self.transfer == message.context
-            and self.index == message.index and self.term == message.log_term
+            self.node == node
+            and self.transfer == message.context
+            and self.index == message.index
+            and self.term == message.log_term
         )
 
     @property
@@ -141,7 +143,7 @@ class SnapshotReceiver:
     """Every snapshot that this node receives."""
 
     def __init__(
-        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
+        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen
     ) -> None:
         self._groups: Final = context.groups.all
         self._send: Final = context.outbox.peer

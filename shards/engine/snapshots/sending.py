@@ -44,8 +44,16 @@ class OutgoingSnapshot:
     """One snapshot on its way to a follower."""
 
     def __init__(
-        self, group: GroupId, sender: ReplicaId, receiver: ReplicaId, at: tuple[NodeId, bytes], transfer: int,
-        entry: tuple[Term, Index], membership: Membership, view: StateView, now_ms: int,
+        self,
+        group: GroupId,
+        sender: ReplicaId,
+        receiver: ReplicaId,
+        at: tuple[NodeId, bytes],
+        transfer: int,
+        entry: tuple[Term, Index],
+        membership: Membership,
+        view: StateView,
+        now_ms: int,
     ) -> None:
         """``view`` and ``membership`` are the state after ``entry``. ``at`` is the receiver's node and its
         boot id. ``transfer`` is a number that this node has never used before."""
@@ -97,8 +105,14 @@ class OutgoingSnapshot:
 
     def _send(self, term: Term, number: int, part: bytes, outbox: Outbox) -> None:
         message = Message(
-            MessageKind.SNAPSHOT, self._sender, self.receiver, term, index=self.index, log_term=self._term,
-            context=self.transfer, hint=Index(number),
+            MessageKind.SNAPSHOT,
+            self._sender,
+            self.receiver,
+            term,
+            index=self.index,
+            log_term=self._term,
+            context=self.transfer,
+            hint=Index(number),
         )
         outbox.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
 
@@ -156,7 +170,8 @@ class SnapshotSender:
         """A group's outgoing and refused snapshots, for the status."""
         found: list[Transfer] = [
             {"to": one.node, "index": one.index, "bytes": one.sent_bytes}
-            for (of_group, _), one in self._sending.items() if of_group == group
+            for (of_group, _), one in self._sending.items()
+            if of_group == group
         ]
         found.extend({"refused": why} for (of_group, _), why in self._refused.items() if of_group == group)
         return found
@@ -166,7 +181,8 @@ class SnapshotSender:
         first: their groups can lose fewer other replicas until they are back."""
         found = [
             (member in driver.replica.membership.learners, group, member)
-            for group, driver in self._groups.awake.items() for member in driver.replica.needing_snapshot
+            for group, driver in self._groups.awake.items()
+            for member in driver.replica.needing_snapshot
         ]
         for _, group, member in sorted(found):
             self._want(now_ms, group, member, self._groups.all[group].leadership.nodes.get(member))
@@ -280,9 +296,7 @@ class SnapshotSender:
             self._groups.touch(driver)
         elif reply.taken == Taken.REFUSED:
             self._refused[key] = reply.text
-            self._outbox.note(
-                f"node {node} refused a snapshot of group {reply.group}: {reply.text}"
-            )
+            self._outbox.note(f"node {node} refused a snapshot of group {reply.group}: {reply.text}")
             self._fail(now_ms, key, settings.snapshot_silence_ms)
         else:
             self._fail(now_ms, key, settings.snapshot_retry_ms)

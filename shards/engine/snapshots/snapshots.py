@@ -21,7 +21,7 @@ class Snapshots:
     """The node's sender and receiver of snapshots, and what clients read for backups."""
 
     def __init__(
-        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
+        self, context: NodeContext, *, store: StoredGroups, writer: StoreWriter, reopen: Reopen
     ) -> None:
         self.sender: Final = SnapshotSender(context, store)
         self.receiver: Final = SnapshotReceiver(context, store=store, writer=writer, reopen=reopen)

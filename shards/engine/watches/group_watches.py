@@ -91,8 +91,8 @@ class ServedWatch:
 
 
 class Piece:
-    """Some encoded events, and the frames that contain them for each watch id. Many clients share one frame.
-    """
+    """Some encoded events, and the frames that contain them for each watch id. Many clients share one
+    frame."""
 
     __slots__ = ("_frames", "events")
 

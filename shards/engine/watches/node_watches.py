@@ -43,7 +43,11 @@ class NodeWatches:
     """All watches of a node."""
 
     def __init__(
-        self, context: NodeContext, send_request: SendRequest, *, clients: Clients,
+        self,
+        context: NodeContext,
+        send_request: SendRequest,
+        *,
+        clients: Clients,
         over: Callable[[], Mapping[PrimitiveId, Over]],
     ) -> None:
         """``over`` returns the primitives whose namespace has reached a quota."""

@@ -25,8 +25,12 @@ def _entries(path: str) -> int:
 
 
 API: Final = Dialect(
-    "gRPC", stopped="the service is stopping", overloaded="this connection has too many requests under way",
-    urgent=(OPEN,), weigh=lambda path, message: (_entries(path.decode()), False),
-    refuse=lambda denial: failure_of(error_of(denial)), no_http=NO_HTTP,
+    "gRPC",
+    stopped="the service is stopping",
+    overloaded="this connection has too many requests under way",
+    urgent=(OPEN,),
+    weigh=lambda path, message: (_entries(path.decode()), False),
+    refuse=lambda denial: failure_of(error_of(denial)),
+    no_http=NO_HTTP,
     streams_max=STREAMS_MAX + 8192,  # The rest is room for calls that the service refuses with a reason.
 )

@@ -26,12 +26,20 @@ TEXT_CHARS_MAX: Final = 400
 """Clients of gRPC limit the size of trailers."""
 _NO_SESSION: Final = "the session has ended, or a balancer has sent this call to another node; open another"
 _STATUS: Final = {
-    "InvalidArgument": Status.INVALID_ARGUMENT, "TooLarge": Status.INVALID_ARGUMENT,
-    "BadPosition": Status.INVALID_ARGUMENT, "NotFound": Status.NOT_FOUND, "Cancelled": Status.CANCELLED,
-    "Unauthenticated": Status.UNAUTHENTICATED, "PermissionDenied": Status.PERMISSION_DENIED,
-    "Unavailable": Status.UNAVAILABLE, "Overloaded": Status.RESOURCE_EXHAUSTED,
-    "OutcomeUnknown": Status.UNKNOWN, "SessionLost": Status.ABORTED, "Compacted": Status.OUT_OF_RANGE,
-    "OverflowRefused": Status.OUT_OF_RANGE, "Unreadable": Status.DATA_LOSS,
+    "InvalidArgument": Status.INVALID_ARGUMENT,
+    "TooLarge": Status.INVALID_ARGUMENT,
+    "BadPosition": Status.INVALID_ARGUMENT,
+    "NotFound": Status.NOT_FOUND,
+    "Cancelled": Status.CANCELLED,
+    "Unauthenticated": Status.UNAUTHENTICATED,
+    "PermissionDenied": Status.PERMISSION_DENIED,
+    "Unavailable": Status.UNAVAILABLE,
+    "Overloaded": Status.RESOURCE_EXHAUSTED,
+    "OutcomeUnknown": Status.UNKNOWN,
+    "SessionLost": Status.ABORTED,
+    "Compacted": Status.OUT_OF_RANGE,
+    "OverflowRefused": Status.OUT_OF_RANGE,
+    "Unreadable": Status.DATA_LOSS,
 }
 
 
@@ -86,7 +94,11 @@ def failure(error: dict[str, Any], status: int = 0) -> Failure:
     """How a call of gRPC ends with that error. Its kind gives the status, unless one is given."""
     kind = error["kind"]
     status = status or _STATUS.get(kind) or _STATUS.get(SCHEMA.errors[kind], Status.FAILED_PRECONDITION)
-    return Failure(status, f"{kind}: {error['message']}", [
-        (b"quorate-retry", error["retry"].encode()),
-        (b"quorate-error-bin", b64encode(encode("Error", **error)).rstrip(b"=")),
-    ])
+    return Failure(
+        status,
+        f"{kind}: {error['message']}",
+        [
+            (b"quorate-retry", error["retry"].encode()),
+            (b"quorate-error-bin", b64encode(encode("Error", **error)).rstrip(b"=")),
+        ],
+    )

@@ -23,7 +23,9 @@ TARGET_BYTES_MAX: Final = 4096
 SERVICES: Final = {service.name: service for service in SCHEMA.services}
 METHODS: Final = {
     service.path(method): (service, method)
-    for service in SCHEMA.services for method in service.methods if method.kind != "session"
+    for service in SCHEMA.services
+    for method in service.methods
+    if method.kind != "session"
 }
 
 
@@ -148,9 +150,9 @@ async def _transact(session: Session, transact: Bound, steps: list[dict[str, Any
     if len(steps) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(steps)} steps; at most {CALLS_MAX} are allowed")
     invokers = [single(step["method"]) for step in steps]
-    results = await transact(*(
-        _step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers)
-    ))
+    results = await transact(
+        *(_step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers))
+    )
     return [
         {"error": described(one)} if isinstance(one, Exception) else {"response": by.response(session, one)}
         for by, one in zip(invokers, results, strict=True)
@@ -207,8 +209,12 @@ async def _revoke(session: Session, revoke: Any) -> Any:
 
 
 _ADAPTERS: Final[dict[str, Bound]] = {
-    "Client.transact": _transact, "delete": _delete, "delete_namespace": _delete,
-    "WorkQueue.complete_many": _complete_many, "Kv.grant": _grant, "KvLease.revoke": _revoke,
+    "Client.transact": _transact,
+    "delete": _delete,
+    "delete_namespace": _delete,
+    "WorkQueue.complete_many": _complete_many,
+    "Kv.grant": _grant,
+    "KvLease.revoke": _revoke,
     "Membership.acknowledge": lambda _, call, message, **more: call(Message(message, None), **more),
     "Machine.call": lambda _, call, command, arguments: call(command, *arguments),
     "Machine.ask": lambda _, call, query, arguments, **more: call(query, *arguments, **more),

@@ -68,8 +68,11 @@ def describe(*, is_raw: bool = False) -> Any:
         for method in service.methods:
             takes, returns = streams(method.kind)
             made.method.add(
-                name=camel(method.name), client_streaming=takes or None, server_streaming=returns or None,
-                input_type=f".{PACKAGE}.{method.request}", output_type=f".{PACKAGE}.{method.response}",
+                name=camel(method.name),
+                client_streaming=takes or None,
+                server_streaming=returns or None,
+                input_type=f".{PACKAGE}.{method.request}",
+                output_type=f".{PACKAGE}.{method.response}",
             )
     return file
 
@@ -182,8 +185,15 @@ def _key(data: bytes) -> Any:
 
 
 _SCALAR_READERS: Final[dict[str, Read]] = {
-    "bool": bool, "int": int, "held": int, "str": str, "position": str, "bytes": bytes, "key": _key,
-    "value": decode_foreign, "seconds": lambda seconds: None if seconds == math.inf else seconds,
+    "bool": bool,
+    "int": int,
+    "held": int,
+    "str": str,
+    "position": str,
+    "bytes": bytes,
+    "key": _key,
+    "value": decode_foreign,
+    "seconds": lambda seconds: None if seconds == math.inf else seconds,
 }
 
 
@@ -247,5 +257,8 @@ def _cbor(it: Any, holder: Holder) -> bytes:
 
 
 _SCALAR_WRITERS: Final[dict[str, Write]] = {
-    **dict.fromkeys(SCALARS, _same), "key": _cbor, "value": _cbor, "position": lambda it, _: str(it),
+    **dict.fromkeys(SCALARS, _same),
+    "key": _cbor,
+    "value": _cbor,
+    "position": lambda it, _: str(it),
 }

@@ -35,8 +35,15 @@ class GrpcPort:
     """The port, and the service's ``Place``."""
 
     def __init__(
-        self, engine: Engine, address: str, ready: trio.Event, connect: Callable[[Caller], ByteLink], *,
-        door: Door, poller: Poller, follows_standby: bool,
+        self,
+        engine: Engine,
+        address: str,
+        ready: trio.Event,
+        connect: Callable[[Caller], ByteLink],
+        *,
+        door: Door,
+        poller: Poller,
+        follows_standby: bool,
     ) -> None:
         """``connect`` opens a connection to this node, which has ``address`` for its own clients.
         ``follows_standby``: the listeners may come from a standby, with connections in their queues."""
@@ -77,7 +84,10 @@ class GrpcPort:
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the rights of that caller."""
         return attach(
-            [self._address], partial(self._dial, login), session_timeout=timeout_s, namespace=namespace or "",
+            [self._address],
+            partial(self._dial, login),
+            session_timeout=timeout_s,
+            namespace=namespace or "",
             name=name or f"gRPC client at {login.caller.address}",
             # The engine refuses a revoked token before the gate ends the session. Calls must outwait that, or
             # they would fail for good, although the program may have a new token.

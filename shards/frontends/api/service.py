@@ -81,7 +81,8 @@ class Service:
         self._watch: Final = partial(watch, Stalls())
         self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
         self.streaming: Final[dict[bytes, Streaming]] = standard.streaming(place.trouble) | {
-            OPEN: partial(_reporting, self._open), BATCH: partial(_reporting, self._batch),
+            OPEN: partial(_reporting, self._open),
+            BATCH: partial(_reporting, self._batch),
         }
         for path, (_, method) in METHODS.items():
             if method.kind == "plain":

@@ -55,7 +55,10 @@ class Session:
     _nursery: trio.Nursery
 
     def __init__(
-        self, caller: Hashable, connect: Callable[[], AbstractAsyncContextManager[Client]], timeout_s: float,
+        self,
+        caller: Hashable,
+        connect: Callable[[], AbstractAsyncContextManager[Client]],
+        timeout_s: float,
         tell: Callable[[bytes], object] | None,
     ) -> None:
         """``tell`` sends a promise. Without it the session holds nothing, and ends when it is not used."""
@@ -182,11 +185,17 @@ class Session:
 
     def _promise(self, numbers: Sequence[int]) -> None:
         assert self._tell is not None
-        self._tell(encode(
-            "SessionServiceOpenResponse", session=self.id, clock=self._their_us, held=numbers,
-            held_until=[self._until(self._holds.get(number)) for number in numbers],
-            until=self._their_us + int(self.timeout_s * DRIFT * 1e6), state=self.client.session.state,
-        ))
+        self._tell(
+            encode(
+                "SessionServiceOpenResponse",
+                session=self.id,
+                clock=self._their_us,
+                held=numbers,
+                held_until=[self._until(self._holds.get(number)) for number in numbers],
+                until=self._their_us + int(self.timeout_s * DRIFT * 1e6),
+                state=self.client.session.state,
+            )
+        )
 
     def _until(self, hold: _Hold | None) -> int:
         if hold is None or hold.is_lost or hold.held.is_done:

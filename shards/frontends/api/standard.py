@@ -1,5 +1,5 @@
-"""gRPC's own services: health checks and reflection. They tell nothing of the data, so anybody may call them.
-"""
+"""gRPC's own services: health checks and reflection. They tell nothing of the data, so anybody may call
+them."""
 
 from __future__ import annotations
 
@@ -22,11 +22,18 @@ _STATES: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 def _message(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
     """Each field has its number and type. ``*`` before a type makes a list."""
-    return {"name": name, "field": [
-        {"name": field, "number": number, "label": "LABEL_REPEATED" if "*" in kind else "LABEL_OPTIONAL"}
-        | ({"type": f"TYPE_{kind.strip('*').upper()}"} if kind.islower() else {"type_name": kind.strip("*")})
-        for field, (number, kind) in fields.items()
-    ]}
+    return {
+        "name": name,
+        "field": [
+            {"name": field, "number": number, "label": "LABEL_REPEATED" if "*" in kind else "LABEL_OPTIONAL"}
+            | (
+                {"type": f"TYPE_{kind.strip('*').upper()}"}
+                if kind.islower()
+                else {"type_name": kind.strip("*")}
+            )
+            for field, (number, kind) in fields.items()
+        ],
+    }
 
 
 @cache
@@ -35,19 +42,43 @@ def _pool() -> Any:
     pool.Add(describe())
     states = {"name": "ServingStatus", "value": [{"name": one, "number": n} for n, one in enumerate(_STATES)]}
     types = {"input_type": "HealthCheckRequest", "output_type": "HealthCheckResponse"}
-    pool.Add(file(name="health.proto", package="grpc.health.v1", syntax="proto3", message_type=[
-        _message("HealthCheckRequest", service=(1, "string")),
-        _message("HealthCheckResponse", status=(1, "ServingStatus")) | {"enum_type": [states]},
-    ], service=[{"name": "Health", "method": [
-        {"name": "Check", **types}, {"name": "Watch", "server_streaming": True, **types},
-    ]}]))
+    pool.Add(
+        file(
+            name="health.proto",
+            package="grpc.health.v1",
+            syntax="proto3",
+            message_type=[
+                _message("HealthCheckRequest", service=(1, "string")),
+                _message("HealthCheckResponse", status=(1, "ServingStatus")) | {"enum_type": [states]},
+            ],
+            service=[
+                {
+                    "name": "Health",
+                    "method": [
+                        {"name": "Check", **types},
+                        {"name": "Watch", "server_streaming": True, **types},
+                    ],
+                }
+            ],
+        )
+    )
     # As much of reflection's messages as a service without extensions needs.
-    pool.Add(file(name="reflection", package="reflection", message_type=[
-        _message("Request", file=(3, "string"), symbol=(4, "string"), services=(7, "string")),
-        _message("Response", asked=(2, "bytes"), files=(4, "Files"), names=(6, "Names"), error=(7, "Error")),
-        _message("Files", files=(1, "*bytes")), _message("Names", names=(1, "*Name")),
-        _message("Name", name=(1, "string")), _message("Error", code=(1, "int32"), text=(2, "string")),
-    ]))
+    pool.Add(
+        file(
+            name="reflection",
+            package="reflection",
+            message_type=[
+                _message("Request", file=(3, "string"), symbol=(4, "string"), services=(7, "string")),
+                _message(
+                    "Response", asked=(2, "bytes"), files=(4, "Files"), names=(6, "Names"), error=(7, "Error")
+                ),
+                _message("Files", files=(1, "*bytes")),
+                _message("Names", names=(1, "*Name")),
+                _message("Name", name=(1, "string")),
+                _message("Error", code=(1, "int32"), text=(2, "string")),
+            ],
+        )
+    )
     return pool
 
 
@@ -108,8 +139,10 @@ def _reflected(request: Any) -> dict[str, Any]:
         return {"names": {"names": [{"name": name} for name in _services()]}}
     service = str(request.symbol).rpartition(".")[0]  # The pool finds no methods.
     try:
-        file = _pool().FindFileByName(request.file) if request.file else _pool().FindFileContainingSymbol(
-            service if service in _services() else request.symbol
+        file = (
+            _pool().FindFileByName(request.file)
+            if request.file
+            else _pool().FindFileContainingSymbol(service if service in _services() else request.symbol)
         )
     except KeyError:
         return {"error": {"code": Status.NOT_FOUND, "text": "there is no such file, symbol or extension"}}

@@ -106,8 +106,17 @@ def entries_of(page: bytes, at: int) -> list[bytes]:
         key_at = at + _ENTRY.size
         value_at = key_at + size + 4
         at = value_at + U32.unpack_from(page, value_at - 4)[0]
-        entry = [b"\x0a", varint(size), page[key_at : value_at - 4], b"\x10", varint(create), b"\x18",
-                 varint(mod), b"\x20", varint(version)]
+        entry = [
+            b"\x0a",
+            varint(size),
+            page[key_at : value_at - 4],
+            b"\x10",
+            varint(create),
+            b"\x18",
+            varint(mod),
+            b"\x20",
+            varint(version),
+        ]
         if at > value_at:
             entry += (b"\x2a", varint(at - value_at), page[value_at:at])
         if lease:
@@ -145,12 +154,14 @@ class _DirectCall:
 class DirectCalls:
     """The direct calls of one caller."""
 
-    __slots__ = (
-        "_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun",
-    )
+    __slots__ = ("_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun")
 
     def __init__(
-        self, driver: ClientDriver, ref: Reference, headers: Headers, soon: Soon,
+        self,
+        driver: ClientDriver,
+        ref: Reference,
+        headers: Headers,
+        soon: Soon,
         explain: Callable[[Any], Failure],
         leave: Callable[[Link, Call, bytes, bool], object],
     ) -> None:

@@ -89,9 +89,16 @@ def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
 
 
 ETCD: Final = Dialect(
-    "etcd", stopped=STOPPED, overloaded=TOO_MANY_REQUESTS, urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
-    weigh=_weigh, refuse=translated, check=check_parts, direct_read=b"/etcdserverpb.KV/Range",
-    may_use_tls_1_2=True, has_silent_streams=True,
+    "etcd",
+    stopped=STOPPED,
+    overloaded=TOO_MANY_REQUESTS,
+    urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
+    weigh=_weigh,
+    refuse=translated,
+    check=check_parts,
+    direct_read=b"/etcdserverpb.KV/Range",
+    may_use_tls_1_2=True,
+    has_silent_streams=True,
 )
 
 
@@ -130,8 +137,17 @@ class Gateway:
     """One address."""
 
     def __init__(
-        self, node: MeasuredNode, address: str, namespace: str, connect: Callable[[Caller], ByteLink],
-        *, door: Door, random: Random, poller: Poller, soon: Soon, settings: EtcdSettings,
+        self,
+        node: MeasuredNode,
+        address: str,
+        namespace: str,
+        connect: Callable[[Caller], ByteLink],
+        *,
+        door: Door,
+        random: Random,
+        poller: Poller,
+        soon: Soon,
+        settings: EtcdSettings,
     ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. The node has
         ``address`` for its own clients. ``soon`` is that of the node's ``Waker``."""
@@ -167,14 +183,23 @@ class Gateway:
         self._lack = ""
         """Why the cluster refuses to create the key space."""
         self._probes: Final = Probes(
-            self._view, self._cluster, self._alarms, self._leaders, ready=self._ready,
+            self._view,
+            self._cluster,
+            self._alarms,
+            self._leaders,
+            ready=self._ready,
             watches=lambda: self._usage.watches,
         )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
         unary = {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()}
         streaming = {path: self._leaders.streaming(one) for path, one in self._streaming().items()}
         self.port: Final = Port(
-            ETCD, door, unary, streaming, http=self._probes.page, poller=poller,
+            ETCD,
+            door,
+            unary,
+            streaming,
+            http=self._probes.page,
+            poller=poller,
             direct={PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
             plain=JsonCalls(unary, streaming).begin,
         )
@@ -374,8 +399,12 @@ class Gateway:
         space, driver = self._space(client), client.driver
         space.keeper = lines.feed.space
         direct = DirectCalls(
-            driver, space.ref, self._view.headers, self._soon,
-            explain=lambda error: self._logins.explained(caller, failure_of(error)), leave=self.port.begin,
+            driver,
+            space.ref,
+            self._view.headers,
+            self._soon,
+            explain=lambda error: self._logins.explained(caller, failure_of(error)),
+            leave=self.port.begin,
         )
         return _Session(space, lines, self._random, driver, direct)
 

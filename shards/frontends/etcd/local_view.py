@@ -144,8 +144,16 @@ class LocalView:
         epoch = 0 if shard_map is None else shard_map.epoch(slot)
         return self._answer(
             Query(
-                slot, epoch, found.primitive, partition=0, type=EtcdMachine.TYPE, op=op, read=Read.SEQUENTIAL,
-                bound=0, args=[], body=b"",
+                slot,
+                epoch,
+                found.primitive,
+                partition=0,
+                type=EtcdMachine.TYPE,
+                op=op,
+                read=Read.SEQUENTIAL,
+                bound=0,
+                args=[],
+                body=b"",
             )
         )
 

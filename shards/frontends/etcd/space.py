@@ -149,7 +149,11 @@ class KeySpace:
         return Found(*await _told(until_whole(begin, lambda reading: read_whole(reading, wanted))))
 
     async def scan(
-        self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_local: bool = False,
+        self,
+        asked: EtcdRange,
+        take: Callable[[tuple[EtcdEntry, ...]], object],
+        *,
+        is_local: bool = False,
         is_kept: bool = False,
     ) -> None:
         """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,

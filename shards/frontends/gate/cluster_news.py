@@ -21,10 +21,20 @@ from quorate.shards.replica.system.timing import Timing
 PATIENCE_S: Final = 1.0
 """With the usual timing, a client waits so long for the answer. Then it tries another node."""
 _PAUSE_S: Final = 0.02
-QUESTION: Final = encode_query(Query(
-    slot=SlotId(GROUP_SLOT), epoch=0, primitive=CATALOG_ID, partition=0, type=Type.CATALOG, op=CatalogOp.LIST,
-    read=Read.STALE, bound=0, args=["", "", "", 1, 0], body=b"",
-))
+QUESTION: Final = encode_query(
+    Query(
+        slot=SlotId(GROUP_SLOT),
+        epoch=0,
+        primitive=CATALOG_ID,
+        partition=0,
+        type=Type.CATALOG,
+        op=CatalogOp.LIST,
+        read=Read.STALE,
+        bound=0,
+        args=["", "", "", 1, 0],
+        body=b"",
+    )
+)
 """A read from this node's replica of group 0 that may be no older than the question. The replica answers once
 the leader has told up to where the log is committed, and all of that is applied here."""
 
@@ -33,7 +43,9 @@ class ClusterNews:
     """Asks for news of group 0. Callers share questions, so a flood of unknown tokens asks one at a time."""
 
     def __init__(
-        self, ask: Callable[[bytes, Callable[[int, bytes], object]], object], wake: Callable[[], None],
+        self,
+        ask: Callable[[bytes, Callable[[int, bytes], object]], object],
+        wake: Callable[[], None],
         timing: Callable[[], Timing | None],
     ) -> None:
         """``ask`` sends a request of this node itself to group 0, and ``wake`` tells the engine of it.

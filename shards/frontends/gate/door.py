@@ -50,7 +50,15 @@ class Visit:
     """One connection, from its arrival to its end."""
 
     __slots__ = (
-        "address", "certificate", "end", "has_called", "is_greeted", "shown", "since_s", "user", "wait",
+        "address",
+        "certificate",
+        "end",
+        "has_called",
+        "is_greeted",
+        "shown",
+        "since_s",
+        "user",
+        "wait",
     )
 
     def __init__(self, shown: Caller, end: Callable[[Denial], object]) -> None:
@@ -341,9 +349,14 @@ class Door:
                 return None
             if credentials is not None:
                 transfer = await accept_secured(
-                    stream, transfer, credentials, self.greeting_s, accepts_tokens=True,
+                    stream,
+                    transfer,
+                    credentials,
+                    self.greeting_s,
+                    accepts_tokens=True,
                     refused=lambda text: entrance.refusal(Denial(Cause.CERTIFICATE, text)),
-                    check=partial(self.certify, visit), is_for_etcd=entrance.may_use_tls_1_2,
+                    check=partial(self.certify, visit),
+                    is_for_etcd=entrance.may_use_tls_1_2,
                 )
         except OSError as error:
             self.refuse(visit, Denial(Cause.CERTIFICATE, plain_reason(error)))

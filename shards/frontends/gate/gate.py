@@ -68,8 +68,13 @@ class Gate:
     """The gate of one node. Without arguments it knows no users, and lets every caller in."""
 
     def __init__(
-        self, access: Callable[[], Access] = lambda: NO_ACCESS, *, news: ClusterNews | None = None,
-        audit: Audit | None = None, credentials: Credentials | None = None, relay_key: bytes = b"",
+        self,
+        access: Callable[[], Access] = lambda: NO_ACCESS,
+        *,
+        news: ClusterNews | None = None,
+        audit: Audit | None = None,
+        credentials: Credentials | None = None,
+        relay_key: bytes = b"",
     ) -> None:
         """``access`` returns the present users and tokens. With ``credentials``, callers need TLS. Standbys
         prove with ``relay_key`` where the connections that they pass on come from."""

@@ -64,7 +64,10 @@ def introduced(shown: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller,
 
 
 async def dial_for(
-    caller: Caller, token: str, address: str, credentials: Credentials | None,
+    caller: Caller,
+    token: str,
+    address: str,
+    credentials: Credentials | None,
     narrows: Callable[[Welcome], bool],
 ) -> SocketLink:
     """Connects to the node at ``address`` for a client that acts for ``caller``, whose token is ``token``.
@@ -88,7 +91,11 @@ class _LinkFor(SocketLink):
     __slots__ = ("_address", "_is_introduced", "_narrows", "_token")
 
     def __init__(
-        self, stream: NetworkStream, transfer: Transfer, address: str, token: str,
+        self,
+        stream: NetworkStream,
+        transfer: Transfer,
+        address: str,
+        token: str,
         narrows: Callable[[Welcome], bool],
     ) -> None:
         super().__init__(stream, transfer)

@@ -14,10 +14,20 @@ class Dialect:
     """The words and limits of one interface."""
 
     def __init__(
-        self, name: str, *, stopped: str, overloaded: str, urgent: tuple[bytes, ...],
-        weigh: Callable[[bytes, bytes], tuple[int, bool]], refuse: Callable[[Denial], Failure],
-        check: Callable[[bytes, bytes], None] | None = None, direct_read: bytes = b"", no_http: bytes = b"",
-        may_use_tls_1_2: bool = False, has_silent_streams: bool = False, streams_max: int = STREAMS_MAX,
+        self,
+        name: str,
+        *,
+        stopped: str,
+        overloaded: str,
+        urgent: tuple[bytes, ...],
+        weigh: Callable[[bytes, bytes], tuple[int, bool]],
+        refuse: Callable[[Denial], Failure],
+        check: Callable[[bytes, bytes], None] | None = None,
+        direct_read: bytes = b"",
+        no_http: bytes = b"",
+        may_use_tls_1_2: bool = False,
+        has_silent_streams: bool = False,
+        streams_max: int = STREAMS_MAX,
     ) -> None:
         self.name: Final = name
         """For the log: "the port for NAME"."""

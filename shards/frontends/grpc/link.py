@@ -117,14 +117,37 @@ class Link:
     """A client's connection."""
 
     __slots__ = (
-        "_admitted_calls", "_direct", "_held_bytes", "_http", "_is_sending", "_peer", "_plain", "_tasks",
-        "_unscreened", "connection", "dialect", "is_admitted", "is_checked", "is_draining", "is_leaving",
-        "is_paused", "room", "seen_s", "sent_bytes", "wire",
+        "_admitted_calls",
+        "_direct",
+        "_held_bytes",
+        "_http",
+        "_is_sending",
+        "_peer",
+        "_plain",
+        "_tasks",
+        "_unscreened",
+        "connection",
+        "dialect",
+        "is_admitted",
+        "is_checked",
+        "is_draining",
+        "is_leaving",
+        "is_paused",
+        "room",
+        "seen_s",
+        "sent_bytes",
+        "wire",
     )
 
     def __init__(
-        self, wire: ByteLink, caller: Caller, number: int, direct: Mapping[bytes, Direct], http: Http | None,
-        tasks: Tasks, dialect: Dialect,
+        self,
+        wire: ByteLink,
+        caller: Caller,
+        number: int,
+        direct: Mapping[bytes, Direct],
+        http: Http | None,
+        tasks: Tasks,
+        dialect: Dialect,
     ) -> None:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire

@@ -27,8 +27,8 @@ class Exchange(Protocol):
         """Returns the client's next message; None: it sends no more."""
 
     def send(self, message: bytes) -> None:
-        """Sends a message; never waits, and never ends the call. Senders pace themselves by :meth:`drained`.
-        """
+        """Sends a message; never waits, and never ends the call. Senders pace themselves by
+        :meth:`drained`."""
 
     @property
     def unsent_bytes(self) -> int:

@@ -158,7 +158,8 @@ class PlainHttp:
         may_upgrade = self._has_sockets and request.method == b"GET" and request.target.startswith(b"/v3")
         is_socket = may_upgrade and wants_socket(given)
         headers = [
-            (b":method", b"POST" if is_socket else request.method), (b":scheme", b"http"),
+            (b":method", b"POST" if is_socket else request.method),
+            (b":scheme", b"http"),
             (b":path", request.target),
         ]
         if is_socket:

@@ -67,9 +67,16 @@ class Port:
     """All connections of clients to one address. Their links call it as their ``Tasks``."""
 
     def __init__(
-        self, dialect: Dialect, door: Door, unary: Mapping[bytes, Unary],
-        streaming: Mapping[bytes, Streaming], *, direct: Mapping[bytes, Direct] | None = None,
-        http: Http | None = None, plain: Plain | None = None, poller: Poller | None = None,
+        self,
+        dialect: Dialect,
+        door: Door,
+        unary: Mapping[bytes, Unary],
+        streaming: Mapping[bytes, Streaming],
+        *,
+        direct: Mapping[bytes, Direct] | None = None,
+        http: Http | None = None,
+        plain: Plain | None = None,
+        poller: Poller | None = None,
         unread_s: float = UNREAD_S,
     ) -> None:
         """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
@@ -96,12 +103,14 @@ class Port:
         """Exists from :meth:`leave` on; set when no connection is left."""
 
     async def run(
-        self, listeners: Listeners, *,
-        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+        self, listeners: Listeners, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Serves until cancelled. Closes ``listeners``."""
         entrance = Entrance(
-            self._serve, lambda denial: encode_refusal(denial.text), SYSTEM, self._poller,
+            self._serve,
+            lambda denial: encode_refusal(denial.text),
+            SYSTEM,
+            self._poller,
             self._dialect.may_use_tls_1_2,
         )
         async with trio.open_nursery() as nursery:
@@ -375,7 +384,12 @@ class Port:
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )
         link = Link(
-            wire, visit.shown, self._next, direct=self._direct, http=self._http, tasks=self,
+            wire,
+            visit.shown,
+            self._next,
+            direct=self._direct,
+            http=self._http,
+            tasks=self,
             dialect=self._dialect,
         )
         self._next += 1

@@ -32,7 +32,8 @@ def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
     if not key or headers.get(b"sec-websocket-version") != b"13":
         return None
     answer = [
-        (b"Upgrade", b"websocket"), (b"Connection", b"Upgrade"),
+        (b"Upgrade", b"websocket"),
+        (b"Connection", b"Upgrade"),
         (b"Sec-WebSocket-Accept", generate_accept_token(key)),
     ]
     scheme = headers.get(_PROTOCOL, b"")[: len(_BEARER)]

@@ -80,28 +80,41 @@ class DatabaseProcess:
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
         bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
-        reports = [] if look is None else [
-            # This process may have changed its role since its report.
-            one._replace(role=role, silent_ms=0) if one.id == roles.id else one for one in look.reports
-        ]
+        reports = (
+            []
+            if look is None
+            else [
+                # This process may have changed its role since its report.
+                one._replace(role=role, silent_ms=0) if one.id == roles.id else one
+                for one in look.reports
+            ]
+        )
         gone_ms = roles.settings.gone_ms
         processes = [] if look is None else _describe_processes(look._replace(reports=reports), gone_ms)
         return {
-            "server": self._place(), "schema": self._schema, "name": self.name, "role": role,
+            "server": self._place(),
+            "schema": self._schema,
+            "name": self.name,
+            "role": role,
             "cluster": None if look is None else look.head.cluster.hex(),
-            "problem": problem or None, "needs_recover": RECOVER in problem,
+            "problem": problem or None,
+            "needs_recover": RECOVER in problem,
             "lost_writes": roles.lost_writes or None,
-            "takeover_s": roles.settings.takeover_ms / 1000, "lossless": roles.settings.is_lossless,
-            "takeovers": roles.takeovers, "errors": roles.errors,
+            "takeover_s": roles.settings.takeover_ms / 1000,
+            "lossless": roles.settings.is_lossless,
+            "takeovers": roles.takeovers,
+            "errors": roles.errors,
             "record": None if look is None else look.head.seq,
             "lag_s": next((one.lag_ms / 1000 for one in reports if one.id == roles.id), None),
             "journal_bytes": None if look is None else look.size,
-            "journal_bound_bytes": bound, "journal_grows": roles.growth.is_growing,
+            "journal_bound_bytes": bound,
+            "journal_grows": roles.growth.is_growing,
             "journal_format": None if look is None else look.format,
             "copy_bytes": copy_bytes,
             "commit_ms": recent_us[len(recent_us) // 2] / 1000 if recent_us else None,
             "commit_p99_ms": recent_us[len(recent_us) * 99 // 100] / 1000 if recent_us else None,
-            "standbys": sum(one["state"] == STANDBY for one in processes), "processes": processes,
+            "standbys": sum(one["state"] == STANDBY for one in processes),
+            "processes": processes,
         }
 
 
@@ -127,9 +140,17 @@ def _describe_processes(look: Look, gone_ms: int) -> list[DatabaseMember]:
             one["name"] == report.name and (one["address"] == report.address or state == "silent")
             for one in found
         ):
-            found.append({
-                "name": report.name, "address": report.address, "role": report.role, "state": state,
-                "release": report.release, "level": report.level, "lag_s": report.lag_ms / 1000,
-                "silent_s": report.silent_ms / 1000, "lacked_machines": lacked,
-            })
+            found.append(
+                {
+                    "name": report.name,
+                    "address": report.address,
+                    "role": report.role,
+                    "state": state,
+                    "release": report.release,
+                    "level": report.level,
+                    "lag_s": report.lag_ms / 1000,
+                    "silent_s": report.silent_ms / 1000,
+                    "lacked_machines": lacked,
+                }
+            )
     return sorted(found, key=lambda one: (one["name"], one["address"]))

@@ -43,7 +43,8 @@ def checks(engine: Engine) -> list[Check]:
     """The conditions that the engine knows."""
     formed = engine.shard_map is not None
     leaderless = [
-        group for group, driver in sorted(engine.groups.items())
+        group
+        for group, driver in sorted(engine.groups.items())
         if driver.replica.is_voter and not driver.replica.leader
     ]
     found = [
@@ -94,7 +95,8 @@ def standby_text(database: Database) -> str:
         why = "It is loading its cache from the database. Then it can take over."
     lines = [
         f"{database['name']} is a process of Quorate on the database {database['server']}, schema "
-        f"{database['schema']}.", why,
+        f"{database['schema']}.",
+        why,
     ]
     active = next(
         (f"{one['name']} ({one['address']})" for one in database["processes"] if one["state"] == "active"), ""
@@ -128,9 +130,11 @@ def describe(found: Sequence[Check], *, verbose: bool) -> str:
     if not verbose and not any(check.problem for check in found):
         return "ok\n"
     lines = [
-        f"[{'!' if check.is_serving else '-'}] {check.name}: {check.problem}" if check.problem
+        f"[{'!' if check.is_serving else '-'}] {check.name}: {check.problem}"
+        if check.problem
         else f"[+] {check.name}: ok"
-        for check in found if verbose or check.problem
+        for check in found
+        if verbose or check.problem
     ]
     return "\n".join([*lines, "not ready" if failed else "ready", ""])
 
@@ -151,12 +155,18 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     limits = quotas(settings)  # A limit that was removed counts as reached until the next count.
     full = {
         namespace: sorted(limits[namespace].keys() & kinds.keys())
-        for namespace, kinds in reached(settings).items() if limits.get(namespace, {}).keys() & kinds.keys()
+        for namespace, kinds in reached(settings).items()
+        if limits.get(namespace, {}).keys() & kinds.keys()
     }
     return {
         "problems": [[check.name, check.problem] for check in node_checks(node) if check.problem],
-        "warnings": warnings, "unreachable": node.peers.problems(),
-        "full": full, "saves_backups": node.cluster.saves_backups,
-        "disk": node.disk(), "dashboard": dashboard, "release": release(),
-        "connections": node.clients.door.connections, "connections_max": node.clients.door.limits.all,
+        "warnings": warnings,
+        "unreachable": node.peers.problems(),
+        "full": full,
+        "saves_backups": node.cluster.saves_backups,
+        "disk": node.disk(),
+        "dashboard": dashboard,
+        "release": release(),
+        "connections": node.clients.door.connections,
+        "connections_max": node.clients.door.limits.all,
     }

@@ -70,9 +70,16 @@ class HttpPort:
     """Serves the operators of one node."""
 
     def __init__(
-        self, node: MeasuredNode | None, hosts: Sequence[str], gate: Gate | None = None, *,
-        needs_tls: bool = False, only_health: bool = False, console: Console | None = None,
-        standby: OnDatabase | None = None, conditions: Callable[[], Sequence[Check]] | None = None,
+        self,
+        node: MeasuredNode | None,
+        hosts: Sequence[str],
+        gate: Gate | None = None,
+        *,
+        needs_tls: bool = False,
+        only_health: bool = False,
+        console: Console | None = None,
+        standby: OnDatabase | None = None,
+        conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
         """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
         has the names of this host. Requests for other names are refused, so that no web page can have a
@@ -160,8 +167,13 @@ class HttpPort:
         return objection
 
     async def _handle(
-        self, stream: LimitedStream, visit: Visit, certify: Callable[[], str | None], scope: Scope,
-        receive: Receive, send: Send,
+        self,
+        stream: LimitedStream,
+        visit: Visit,
+        certify: Callable[[], str | None],
+        scope: Scope,
+        receive: Receive,
+        send: Send,
     ) -> None:
         """Handles a request."""
         app: Any = self._app

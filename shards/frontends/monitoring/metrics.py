@@ -166,7 +166,8 @@ def _connected(now: Measurement) -> list[Sample]:
 def _differing(now: Measurement) -> list[Sample]:
     return [
         ((str(found["group"]), node), 1)
-        for found in now.engine.replica_comparisons.differing()[:GROUPS_LISTED_MAX] for node in found["nodes"]
+        for found in now.engine.replica_comparisons.differing()[:GROUPS_LISTED_MAX]
+        for node in found["nodes"]
     ]
 
 
@@ -217,64 +218,81 @@ def _in_role(status: Database, role: str, value: float | None) -> float | None:
 
 
 _INFO: Final[Family[Measurement]] = Family(
-    "node_info", "This node's name, its cluster's id, and the release that it runs. Always 1.",
-    _info, ("node", "cluster", "version"),
+    "node_info",
+    "This node's name, its cluster's id, and the release that it runs. Always 1.",
+    _info,
+    ("node", "cluster", "version"),
 )
 FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     _INFO,
     Family(
-        "ready", "Whether the node serves clients: 1 if /readyz succeeds.",
+        "ready",
+        "Whether the node serves clients: 1 if /readyz succeeds.",
         lambda now: is_ready(node_checks(now.node)),
     ),
     Family(
         "health_problem",
         "1 for each problem that `quorate status` lists. Only the leader of group 0 has it.",
-        _problems, ("weight", "problem", "advice"),
+        _problems,
+        ("weight", "problem", "advice"),
     ),
     Family(
-        "calls_total", "Commands that this node applied as a leader, and queries that it answered.",
-        _calls, ("type", "kind", "outcome"),
+        "calls_total",
+        "Commands that this node applied as a leader, and queries that it answered.",
+        _calls,
+        ("type", "kind", "outcome"),
     ),
     Family(
-        "call_duration_seconds", "Time from the arrival of a call at the node that serves it to its answer.",
-        _durations, ("type", "kind"),
+        "call_duration_seconds",
+        "Time from the arrival of a call at the node that serves it to its answer.",
+        _durations,
+        ("type", "kind"),
     ),
     Family(
-        "slow_calls_total", "Calls that took longer than --slow-ms, which the node's log describes.",
+        "slow_calls_total",
+        "Calls that took longer than --slow-ms, which the node's log describes.",
         lambda now: now.engine.counts.slow.count,
     ),
     Family("refusals_total", "Calls of this node's clients that were refused.", _refusals, ("reason",)),
     Family(
-        "groups", "Replicas on this node, by their role.",
-        lambda now: [((role,), count) for role, count in now.groups.roles.items()], ("role",),
+        "groups",
+        "Replicas on this node, by their role.",
+        lambda now: [((role,), count) for role, count in now.groups.roles.items()],
+        ("role",),
     ),
     Family(
-        "groups_without_leader", "Groups with a replica on this node that know no leader.",
+        "groups_without_leader",
+        "Groups with a replica on this node that know no leader.",
         lambda now: now.groups.leaderless,
     ),
     Family(
-        "elections_won_total", "How often a replica on this node became its group's leader.",
+        "elections_won_total",
+        "How often a replica on this node became its group's leader.",
         lambda now: now.engine.counts.elected,
     ),
     Family(
-        "leaderships_lost_total", "How often a replica on this node stopped leading its group.",
+        "leaderships_lost_total",
+        "How often a replica on this node stopped leading its group.",
         lambda now: now.engine.counts.leaderships_lost,
     ),
     Family("group_leader", "Whether this node leads the group.", _group_leaders, ("group",)),
     Family(
         "group_entries_committed_total",
         "Log entries that the group has committed since it was created, as far as this node knows.",
-        _group_commits, ("group",),
+        _group_commits,
+        ("group",),
     ),
     Family(
-        "entries_applied_total", "Log entries of all groups that this node has applied.",
+        "entries_applied_total",
+        "Log entries of all groups that this node has applied.",
         lambda now: now.engine.counts.entries,
     ),
     Family(
         "replication_lag_entries",
         "Log entries that the peer lacks in the group where it lacks the most, among the groups that this "
         "node leads.",
-        _lags, ("peer",),
+        _lags,
+        ("peer",),
     ),
     Family(
         "apply_lag_entries",
@@ -286,19 +304,23 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family("store_bytes", "Size of the data directory.", lambda now: now.node.stored_bytes()),
     Family(
-        "disk_free_bytes", "Free space on the disk of the data directory.",
+        "disk_free_bytes",
+        "Free space on the disk of the data directory.",
         lambda now: now.node.disk()["free_bytes"],
     ),
     Family(
-        "disk_size_bytes", "Size of the disk of the data directory.",
+        "disk_size_bytes",
+        "Size of the disk of the data directory.",
         lambda now: now.node.disk()["size_bytes"],
     ),
     Family(
-        "disk_full", "Whether the node takes no new data because its disk is full.",
+        "disk_full",
+        "Whether the node takes no new data because its disk is full.",
         lambda now: now.engine.disk.shortage > 0,
     ),
     Family(
-        "store_stalled", "Whether the store refuses writes for the moment.",
+        "store_stalled",
+        "Whether the store refuses writes for the moment.",
         lambda now: now.engine.writer.is_stalled,
     ),
     Family(
@@ -306,11 +328,13 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family("syncs_total", "Syncs of the store's log to the disk.", lambda now: now.engine.writer.syncs),
     Family(
-        "snapshots_sent_total", "Snapshots that followers have installed from this node.",
+        "snapshots_sent_total",
+        "Snapshots that followers have installed from this node.",
         lambda now: now.engine.snapshots.sender.sent,
     ),
     Family(
-        "snapshots_installed_total", "Snapshots that this node has installed.",
+        "snapshots_installed_total",
+        "Snapshots that this node has installed.",
         lambda now: now.engine.snapshots.receiver.installed,
     ),
     Family(
@@ -325,19 +349,22 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         lambda now: now.groups.waiting,
     ),
     Family(
-        "queued_commands", "Records that wait to enter a log, in the groups that this node leads.",
+        "queued_commands",
+        "Records that wait to enter a log, in the groups that this node leads.",
         lambda now: now.groups.queued,
     ),
     Family("watches", "Watches that this node serves.", lambda now: now.engine.watches.streams),
     Family(
-        "watches_lost_total", "Watches that ended because their next event was no longer kept.",
+        "watches_lost_total",
+        "Watches that ended because their next event was no longer kept.",
         lambda now: now.engine.watches.lost,
     ),
     Family(
         "client_connections", "Open connections of clients.", lambda now: now.node.clients.door.connections
     ),
     Family(
-        "client_connections_max", "How many connections of clients the node accepts.",
+        "client_connections_max",
+        "How many connections of clients the node accepts.",
         lambda now: now.node.clients.door.limits.all,
     ),
     Family(
@@ -351,37 +378,46 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         lambda now: now.node.clients.door.refused.failed,
     ),
     Family(
-        "etcd_connections", "Open connections of clients of etcd.",
-        _of_etcd(lambda counts: counts.door.connections), ("address",),
+        "etcd_connections",
+        "Open connections of clients of etcd.",
+        _of_etcd(lambda counts: counts.door.connections),
+        ("address",),
     ),
     Family(
-        "etcd_connections_max", "How many connections of clients of etcd the address accepts.",
-        _of_etcd(lambda counts: counts.door.limits.all), ("address",),
+        "etcd_connections_max",
+        "How many connections of clients of etcd the address accepts.",
+        _of_etcd(lambda counts: counts.door.limits.all),
+        ("address",),
     ),
     Family(
         "etcd_connections_refused_total",
         "Connections of clients of etcd that were refused because there were too many.",
-        _of_etcd(lambda counts: counts.door.refused.over_limit), ("address",),
+        _of_etcd(lambda counts: counts.door.refused.over_limit),
+        ("address",),
     ),
     Family(
         "etcd_connections_failed_total",
         "Connections to the address whose other end did not show that it is a client with access.",
-        _of_etcd(lambda counts: counts.door.refused.failed), ("address",),
+        _of_etcd(lambda counts: counts.door.refused.failed),
+        ("address",),
     ),
     Family(
         "etcd_calls_unauthenticated_total",
         "Calls of clients of etcd that were refused because the client did not show who it is.",
-        _of_etcd(lambda counts: counts.unauthenticated_calls), ("address",),
+        _of_etcd(lambda counts: counts.unauthenticated_calls),
+        ("address",),
     ),
     Family(
         "etcd_watches", "Watches of clients of etcd.", _of_etcd(lambda counts: counts.watches), ("address",)
     ),
     Family(
-        "grpc_connections", "Open connections to the gRPC API.",
+        "grpc_connections",
+        "Open connections to the gRPC API.",
         _of_grpc(lambda counts: counts.door.connections),
     ),
     Family(
-        "grpc_connections_max", "How many connections the gRPC API accepts.",
+        "grpc_connections_max",
+        "How many connections the gRPC API accepts.",
         _of_grpc(lambda counts: counts.door.limits.all),
     ),
     Family(
@@ -395,29 +431,35 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         _of_grpc(lambda counts: counts.door.refused.failed),
     ),
     Family(
-        "grpc_calls_unauthenticated_total", "Calls of the gRPC API without a valid token or user.",
+        "grpc_calls_unauthenticated_total",
+        "Calls of the gRPC API without a valid token or user.",
         _of_grpc(lambda counts: counts.unauthenticated_calls),
     ),
     Family(
-        "grpc_sessions", "Sessions of the gRPC API that live in this node.",
+        "grpc_sessions",
+        "Sessions of the gRPC API that live in this node.",
         _of_grpc(lambda counts: counts.sessions),
     ),
     Family(
-        "audit_lines_total", "Lines that were written to the audit log.",
+        "audit_lines_total",
+        "Lines that were written to the audit log.",
         lambda now: None if now.node.audit is None else now.node.audit.written,
     ),
     Family(
-        "audit_lines_lost_total", "Lines that could not be written to the audit log.",
+        "audit_lines_lost_total",
+        "Lines that could not be written to the audit log.",
         lambda now: None if now.node.audit is None else now.node.audit.lost,
     ),
     Family(
-        "audit_failing", "Whether the audit log cannot be written.",
+        "audit_failing",
+        "Whether the audit log cannot be written.",
         lambda now: None if now.node.audit is None else now.node.audit.is_failing,
     ),
     Family(
         "certificate_expires_timestamp_seconds",
         "When the first certificate in the file ends, in seconds since 1970.",
-        lambda now: [((file,), at_s) for file, at_s in now.node.certificates.first_ends.items()], ("file",),
+        lambda now: [((file,), at_s) for file, at_s in now.node.certificates.first_ends.items()],
+        ("file",),
     ),
     Family(
         "certificate_refused",
@@ -426,16 +468,20 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family("peer_connected", "Whether this node is connected to the peer.", _connected, ("peer",)),
     Family(
-        "peer_queue_bytes", "Bytes that wait to be sent to the peer.",
-        lambda now: [((name,), queue.queued_bytes) for name, queue in now.queues.items()], ("peer",),
+        "peer_queue_bytes",
+        "Bytes that wait to be sent to the peer.",
+        lambda now: [((name,), queue.queued_bytes) for name, queue in now.queues.items()],
+        ("peer",),
     ),
     Family("slots", "Slots of the groups that this node leads, of 16384 in the cluster.", _slots),
     Family(
-        "slot_moves", "Moves of slots to another group that this node works on.",
+        "slot_moves",
+        "Moves of slots to another group that this node works on.",
         lambda now: len(now.engine.moves.describe()),
     ),
     Family(
-        "slot_moves_ended_total", "Moves of slots that this node has worked on and that are over.",
+        "slot_moves_ended_total",
+        "Moves of slots that this node has worked on and that are over.",
         lambda now: now.engine.moves.ended,
     ),
     Family(
@@ -446,20 +492,24 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     Family(
         "replicas_differ",
         "Always 1: the node's replica of the group differs from the others, as the group's leader has found.",
-        _differing, ("group", "node"),
+        _differing,
+        ("group", "node"),
     ),
     Family(
-        "replica_comparisons_total", "Groups whose replicas this node has compared, counted each time.",
+        "replica_comparisons_total",
+        "Groups whose replicas this node has compared, counted each time.",
         lambda now: now.engine.replica_comparisons.ended,
     ),
     Family(
-        "namespaces_over_quota", "Namespaces that have reached their quota.",
+        "namespaces_over_quota",
+        "Namespaces that have reached their quota.",
         lambda now: 0 if now.engine.cluster is None else len(reached(now.engine.cluster.settings)),
     ),
     Family(
         "quota_used_ratio",
         "The part of its quota that the namespace uses which uses the most. The leader of group 0 counts it.",
-        _quota_used, ("kind",),
+        _quota_used,
+        ("kind",),
     ),
     Family(
         "last_backup_timestamp_seconds",
@@ -467,29 +517,36 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         _last_backup,
     ),
     Family(
-        "backup_failing", "Whether the last scheduled backup failed or is overdue; 0 without a schedule.",
+        "backup_failing",
+        "Whether the last scheduled backup failed or is overdue; 0 without a schedule.",
         _backup_failing,
     ),
 )
 DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
     Family(
-        "database_role", "1 for the role of this process, 0 for the others.",
-        lambda now: [((role,), now.status["role"] == role) for role in _DATABASE_ROLES], ("role",),
+        "database_role",
+        "1 for the role of this process, 0 for the others.",
+        lambda now: [((role,), now.status["role"] == role) for role in _DATABASE_ROLES],
+        ("role",),
     ),
     Family(
-        "database_usable", "Whether this process reaches the database, and may use its journal.",
+        "database_usable",
+        "Whether this process reaches the database, and may use its journal.",
         lambda now: now.status["record"] is not None and not now.status["problem"],
     ),
     Family(
-        "database_standbys", "Standbys that could take over at once. Only the active process has it.",
+        "database_standbys",
+        "Standbys that could take over at once. Only the active process has it.",
         lambda now: _in_role(now.status, "active", now.status["standbys"]),
     ),
     Family(
-        "database_lag_seconds", "The age of the oldest record that this standby lacks.",
+        "database_lag_seconds",
+        "The age of the oldest record that this standby lacks.",
         lambda now: _in_role(now.status, "standby", now.status["lag_s"]),
     ),
     Family(
-        "database_journal_bytes", "Size of the journal in the database.",
+        "database_journal_bytes",
+        "Size of the journal in the database.",
         lambda now: now.status["journal_bytes"],
     ),
     Family(
@@ -498,19 +555,23 @@ DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
         lambda now: now.status["journal_bound_bytes"],
     ),
     Family(
-        "database_copy_bytes", "Size of the store at its last copy into the journal.",
+        "database_copy_bytes",
+        "Size of the store at its last copy into the journal.",
         lambda now: now.status["copy_bytes"],
     ),
     Family(
-        "database_commit_duration_seconds", "Time of this process's commits to the journal.",
+        "database_commit_duration_seconds",
+        "Time of this process's commits to the journal.",
         lambda now: now.commits,
     ),
     Family(
-        "database_takeovers_total", "How often this process became the active one.",
+        "database_takeovers_total",
+        "How often this process became the active one.",
         lambda now: now.status["takeovers"],
     ),
     Family(
-        "database_errors_total", "Statements and attempts to connect that failed.",
+        "database_errors_total",
+        "Statements and attempts to connect that failed.",
         lambda now: now.status["errors"],
     ),
     Family(

@@ -66,15 +66,20 @@ def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, el
         status = statuses.get(node["node"])
         usage = None if status is None else status.get("usage")
         mine = led.get(node["name"], [])
-        rows.append({
-            "node": node["node"], "name": node["name"], "client": node["client"], "up": status is not None,
-            "groups": None if status is None else len(status["groups"]),
-            "leads": len(mine),
-            "entries_s": _sum(group["entries_s"] for group in mine),
-            "calls_s": _calls(status, None if before is None else before.get(node["node"]), elapsed_s),
-            "resident_bytes": usage["resident_bytes"] if usage else None,
-            "cpu_percent": usage["cpu_percent"] if usage else None,
-        })
+        rows.append(
+            {
+                "node": node["node"],
+                "name": node["name"],
+                "client": node["client"],
+                "up": status is not None,
+                "groups": None if status is None else len(status["groups"]),
+                "leads": len(mine),
+                "entries_s": _sum(group["entries_s"] for group in mine),
+                "calls_s": _calls(status, None if before is None else before.get(node["node"]), elapsed_s),
+                "resident_bytes": usage["resident_bytes"] if usage else None,
+                "cpu_percent": usage["cpu_percent"] if usage else None,
+            }
+        )
     page: Frame = {
         "cluster": next((status["cluster"] for status in statuses.values()), None),
         "interval": round(elapsed_s, 3),
@@ -117,22 +122,25 @@ def _groups(
         # If two replicas claim to lead, the later term is right.
         leading = max(
             ((node, one) for node, one in seen if one["role"] == "leader"),
-            key=lambda pair: pair[1]["term"], default=None,
+            key=lambda pair: pair[1]["term"],
+            default=None,
         )
         furthest = max(one["commit"] for _, one in seen)
         _, shown = leading or max(seen, key=lambda pair: pair[1]["commit"])
         since = previous.get(number)
-        rows.append({
-            "group": number,
-            "leader": None if leading is None else names.get(leading[0], str(leading[0])),
-            "term": shown["term"],
-            "commit": furthest,
-            "entries_s": None if since is None else max(0.0, round((furthest - since) / elapsed_s, 1)),
-            "behind": max(furthest - one["applied"] for _, one in seen),
-            "sessions": shown["sessions"],
-            "slots": shown["slots"],
-            "replicas": len(seen),
-        })
+        rows.append(
+            {
+                "group": number,
+                "leader": None if leading is None else names.get(leading[0], str(leading[0])),
+                "term": shown["term"],
+                "commit": furthest,
+                "entries_s": None if since is None else max(0.0, round((furthest - since) / elapsed_s, 1)),
+                "behind": max(furthest - one["applied"] for _, one in seen),
+                "sessions": shown["sessions"],
+                "slots": shown["slots"],
+                "replicas": len(seen),
+            }
+        )
     return rows
 
 

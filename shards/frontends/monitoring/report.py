@@ -14,8 +14,10 @@ from quorate.shards.replica.telemetry.counts import CallCounts
 from quorate.shards.runtime.process.config import Address, NodeConfig, address_text
 
 _LIMITS: Final = {
-    "open_files": resource.RLIMIT_NOFILE, "memory_bytes": resource.RLIMIT_AS,
-    "file_bytes": resource.RLIMIT_FSIZE, "core_bytes": resource.RLIMIT_CORE,
+    "open_files": resource.RLIMIT_NOFILE,
+    "memory_bytes": resource.RLIMIT_AS,
+    "file_bytes": resource.RLIMIT_FSIZE,
+    "core_bytes": resource.RLIMIT_CORE,
 }
 
 
@@ -28,14 +30,22 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
         "system": platform.platform(),
         "processors": os.cpu_count(),
         "settings": {
-            "listen": _text(config.listen), "peer": _text(config.peer), "admin": _text(config.admin),
+            "listen": _text(config.listen),
+            "peer": _text(config.peer),
+            "admin": _text(config.admin),
             "health": _text(config.health),
-            "advertise": _text(config.advertise), "groups": config.groups, "replicas": config.replicas,
-            "together": config.together, "spare": config.spare, "tls": config.tls is not None,
-            "allows_plaintext": config.allows_plaintext, "accepts_tokens": config.accepts_tokens,
+            "advertise": _text(config.advertise),
+            "groups": config.groups,
+            "replicas": config.replicas,
+            "together": config.together,
+            "spare": config.spare,
+            "tls": config.tls is not None,
+            "allows_plaintext": config.allows_plaintext,
+            "accepts_tokens": config.accepts_tokens,
             "slow_ms": config.engine.slow_ms,
             "cache_bytes": {
-                "state": config.engine.cache_bytes, "log": config.engine.log_cache_bytes,
+                "state": config.engine.cache_bytes,
+                "log": config.engine.log_cache_bytes,
                 "store": config.store_cache_bytes,
             },
         },
@@ -44,7 +54,8 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
         "connections": node.clients.door.connections,
         "connections_refused": node.clients.door.refused.over_limit,
         "connections_failed": node.clients.door.refused.failed,
-        "watches": node.engine.watches.streams, "watches_lost": node.engine.watches.lost,
+        "watches": node.engine.watches.streams,
+        "watches_lost": node.engine.watches.lost,
         "store_stalled": node.engine.writer.is_stalled,
         "queued_bytes": {name: queue.queued_bytes for name, queue in node.peers.statistics().items()},
         "elections_won": counts.elected,
@@ -69,5 +80,6 @@ def _text(address: Address | None) -> str | None:
 def _calls(calls: CallCounts) -> dict[str, object]:
     return {
         "outcomes": {str(code): count for code, count in enumerate(calls.outcomes) if count},
-        "durations": list(calls.durations.buckets), "total_ms": calls.durations.sum_us // 1000,
+        "durations": list(calls.durations.buckets),
+        "total_ms": calls.durations.sum_us // 1000,
     }

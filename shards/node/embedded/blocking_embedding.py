@@ -16,8 +16,14 @@ from quorate.shards.node.embedded import embedding
 
 
 def embedded(
-    directory: str | os.PathLike[str], *, groups: int = embedding.GROUPS, session_timeout: float = 10.0,
-    namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
+    directory: str | os.PathLike[str],
+    *,
+    groups: int = embedding.GROUPS,
+    session_timeout: float = 10.0,
+    namespace: str = "",
+    name: str | None = None,
+    machines: Sequence[str] = (),
+    tracing: float | None = None,
 ) -> Client:
     """Runs a single node inside this process, without a network, and returns its client::
 
@@ -32,10 +38,16 @@ def embedded(
     another one, or another ``StartError`` if it cannot be used. If the store fails later, all calls raise
     ``NodeFailed``, and so does leaving the block.
     """
+
     def attach() -> AbstractAsyncContextManager[async_client.Client]:
         block: Any = embedding.embedded(
-            directory, groups=groups, session_timeout=session_timeout, namespace=namespace, name=name,
-            machines=machines, tracing=tracing,
+            directory,
+            groups=groups,
+            session_timeout=session_timeout,
+            namespace=namespace,
+            name=name,
+            machines=machines,
+            tracing=tracing,
         )
         block.failed = fail
         return block  # type: ignore[no-any-return]

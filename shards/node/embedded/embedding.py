@@ -44,8 +44,14 @@ _NOWHERE: Final = ("embedded", 0)
 
 
 def embedded(
-    directory: str | os.PathLike[str], *, groups: int = GROUPS, session_timeout: float = 10.0,
-    namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
+    directory: str | os.PathLike[str],
+    *,
+    groups: int = GROUPS,
+    session_timeout: float = 10.0,
+    namespace: str = "",
+    name: str | None = None,
+    machines: Sequence[str] = (),
+    tracing: float | None = None,
 ) -> AbstractAsyncContextManager[Client]:
     """Runs a single node inside this process, without a network, and returns its client, under trio or
     asyncio::
@@ -73,9 +79,17 @@ def embedded(
     check_namespace(namespace)
     SessionSettings(timeout_ms=round(session_timeout * 1000))
     config = NodeConfig(
-        name=_NAME, data=Path(directory).absolute(), listen=None, peer=None, advertise=_NOWHERE,
-        cluster={_NAME: _NOWHERE}, groups=groups, replicas=1, owns_process=False,
-        machines=tuple(machines), tracing=tracing is not None,
+        name=_NAME,
+        data=Path(directory).absolute(),
+        listen=None,
+        peer=None,
+        advertise=_NOWHERE,
+        cluster={_NAME: _NOWHERE},
+        groups=groups,
+        replicas=1,
+        owns_process=False,
+        machines=tuple(machines),
+        tracing=tracing is not None,
     )
     if tracing is not None:
         tracer_of(tracing)
@@ -172,13 +186,22 @@ def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyn
 
 
 def local_client(
-    node: LocalNode, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
+    node: LocalNode,
+    *,
+    session_timeout: float = 10.0,
+    namespace: str = "",
+    name: str | None = None,
     tracing: float | None = None,
 ) -> AbstractAsyncContextManager[Client]:
     """A client that is connected to ``node`` without a network, and to other nodes by TCP."""
     return attach(
-        [node.address], node.dial, session_timeout=session_timeout, namespace=namespace, name=name,
-        tracing=tracing, is_in_node=True,
+        [node.address],
+        node.dial,
+        session_timeout=session_timeout,
+        namespace=namespace,
+        name=name,
+        tracing=tracing,
+        is_in_node=True,
     )
 
 

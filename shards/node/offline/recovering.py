@@ -150,8 +150,12 @@ class Survivor:
     """The store of a surviving node, and those of others."""
 
     def __init__(
-        self, store: Store, store_id: bytes, pause: Callable[[], None],
-        others: Mapping[str, Store] = MappingProxyType({}), name: str = "",
+        self,
+        store: Store,
+        store_id: bytes,
+        pause: Callable[[], None],
+        others: Mapping[str, Store] = MappingProxyType({}),
+        name: str = "",
     ) -> None:
         """Changes nothing. ``pause`` waits a moment, for a store that is behind. ``others``: stores of other
         nodes by name, which are only read. ``name``: the node's name. With it, ``store`` may be a new one
@@ -247,9 +251,7 @@ class Survivor:
         for group in sorted({*self.state.placements, *self._sources}):
             slots = owners.count(group)
             if group not in self._sources:
-                found.append(
-                    Remains(group, slots, voter=False, term=Term(0), last=Index(0), is_lost=True)
-                )
+                found.append(Remains(group, slots, voter=False, term=Term(0), last=Index(0), is_lost=True))
                 continue
             source, stored = self._sources[group]
             term, last = _end(self._stores[source], stored)
@@ -262,7 +264,10 @@ class Survivor:
         return found
 
     def recover(
-        self, cluster_id: bytes, time_s: int, known: Mapping[GroupId, int] = MappingProxyType({}),
+        self,
+        cluster_id: bytes,
+        time_s: int,
+        known: Mapping[GroupId, int] = MappingProxyType({}),
         skipped: int = NUMBERS_SKIPPED,
     ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
@@ -289,8 +294,14 @@ class Survivor:
         next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
         report = [time_s, self.info.name, incarnation]
         record = recover_record(
-            self.node, cluster_id, replicas, next_group=next_group, next_replica=next_replica, owners=owners,
-            epochs=epochs, report=report,
+            self.node,
+            cluster_id,
+            replicas,
+            next_group=next_group,
+            next_replica=next_replica,
+            owners=owners,
+            epochs=epochs,
+            report=report,
         )
         is_known = self.info == self.state.shard_map.nodes[self.node]
         records = [record] if is_known else [record, node_record(self.info)]
@@ -306,7 +317,10 @@ class Survivor:
         return replicas | {group: ReplicaId(following + at) for at, group in enumerate(new)}
 
     def _begin_again(
-        self, replicas: dict[GroupId, ReplicaId], owned: dict[int, tuple[int, int]], revision: int,
+        self,
+        replicas: dict[GroupId, ReplicaId],
+        owned: dict[int, tuple[int, int]],
+        revision: int,
         skipped: int,
     ) -> tuple[list[int], list[int]]:
         """Creates the groups that are lost, adds them to ``replicas``, and returns the owner and epoch of
@@ -343,8 +357,14 @@ class Survivor:
         return owners, epochs
 
     def _keep(
-        self, group: GroupId, replica: ReplicaId, *, revision: int, records: list[bytes],
-        known: Mapping[GroupId, int], skipped: int,
+        self,
+        group: GroupId,
+        replica: ReplicaId,
+        *,
+        revision: int,
+        records: list[bytes],
+        known: Mapping[GroupId, int],
+        skipped: int,
     ) -> dict[int, int]:
         """Applies the whole log of a group and ``records``, and makes the node's replica its only member.
         Returns the slots of the group with their epochs."""
@@ -385,9 +405,11 @@ class Survivor:
         if is_copy and group in self._own:
             batch.drop_state(group, self._own[group].epoch)
         term = Term(max(stored.hard_state.term, last_term) + 1)
-        batch.switch(stored._replace(
-            membership=Membership((replica,)), hard_state=HardState(term, NOBODY, last), applied=last
-        ))
+        batch.switch(
+            stored._replace(
+                membership=Membership((replica,)), hard_state=HardState(term, NOBODY, last), applied=last
+            )
+        )
         self._write(batch)
         return slots
 

@@ -60,13 +60,28 @@ class PartitionTable:
     of users' machines that all nodes have."""
 
     __slots__ = (
-        "_counts", "_last", "_last_count", "_look_up", "ask", "exists", "full", "full_namespaces",
-        "is_severe", "level", "machines", "over", "salt", "would_wait",
+        "_counts",
+        "_last",
+        "_last_count",
+        "_look_up",
+        "ask",
+        "exists",
+        "full",
+        "full_namespaces",
+        "is_severe",
+        "level",
+        "machines",
+        "over",
+        "salt",
+        "would_wait",
     )
 
     def __init__(
-        self, look_up: Callable[[PrimitiveId], int], exists: Callable[[int, str, str], bool] | None = None,
-        would_wait: Callable[[Command], bool] | None = None, ask: Callable[[Query], bytes] | None = None,
+        self,
+        look_up: Callable[[PrimitiveId], int],
+        exists: Callable[[int, str, str], bool] | None = None,
+        would_wait: Callable[[Command], bool] | None = None,
+        ask: Callable[[Query], bytes] | None = None,
     ) -> None:
         """``look_up`` tells how many partitions a primitive has that is not remembered here. ``exists`` tells
         whether the namespace has a primitive of that name, whose slot comes first. ``would_wait`` tells
@@ -256,10 +271,20 @@ def _grows(request: Command, operation: Operation, table: PartitionTable) -> boo
     if not operation.replaces or table.ask is None:
         return True
     args = request.args[: len(query(request.type, operation.replaces).arguments)]
-    answer = table.ask(Query(
-        request.slot, request.epoch, request.primitive, request.partition, request.type, operation.replaces,
-        Read.LINEARIZABLE, 0, args, b"",
-    ))
+    answer = table.ask(
+        Query(
+            request.slot,
+            request.epoch,
+            request.primitive,
+            request.partition,
+            request.type,
+            operation.replaces,
+            Read.LINEARIZABLE,
+            0,
+            args,
+            b"",
+        )
+    )
     return answer[0] != Code.OK or max(0, len(answer) - ENTRY_AT) < len(request.body)
 
 

@@ -67,15 +67,43 @@ class Applying:
     """Applies one group's committed entries, answers for them and writes what they changed."""
 
     __slots__ = (
-        "_committed_us", "_deadline_ms", "_epoch", "_events", "_flushed", "_group", "_hash_due", "_hash_jobs",
-        "_leases", "_levels", "_opener", "_revision", "_store", "_sure_until", "_to_apply", "_wants_flush",
-        "applied", "applied_bytes", "asks_level", "changes", "firing", "flushed_bytes", "has_moved",
-        "is_unsure", "opened", "taken_cost", "waiters",
+        "_committed_us",
+        "_deadline_ms",
+        "_epoch",
+        "_events",
+        "_flushed",
+        "_group",
+        "_hash_due",
+        "_hash_jobs",
+        "_leases",
+        "_levels",
+        "_opener",
+        "_revision",
+        "_store",
+        "_sure_until",
+        "_to_apply",
+        "_wants_flush",
+        "applied",
+        "applied_bytes",
+        "asks_level",
+        "changes",
+        "firing",
+        "flushed_bytes",
+        "has_moved",
+        "is_unsure",
+        "opened",
+        "taken_cost",
+        "waiters",
     )
 
     def __init__(
-        self, stored: StoredReplica, applier: Applier | None, leases: LeaderLeases, store: StoredStates,
-        opener: StateOpener | None = None, levels: Levels | None = None,
+        self,
+        stored: StoredReplica,
+        applier: Applier | None,
+        leases: LeaderLeases,
+        store: StoredStates,
+        opener: StateOpener | None = None,
+        levels: Levels | None = None,
     ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed."""
         self._levels: Final = levels or Levels()
@@ -138,8 +166,15 @@ class Applying:
         That of group 0 stays, since each node reads the cluster's state there."""
         applier = self.opened
         if (
-            applier is None or self._opener is None or self._group == SYSTEM_GROUP or self.is_dirty
-            or self._to_apply or self._hash_due or self._hash_jobs or self._events or not applier.is_unused
+            applier is None
+            or self._opener is None
+            or self._group == SYSTEM_GROUP
+            or self.is_dirty
+            or self._to_apply
+            or self._hash_due
+            or self._hash_jobs
+            or self._events
+            or not applier.is_unused
         ):
             return
         self._deadline_ms, self._revision = applier.next_deadline_ms, applier.revision

@@ -119,11 +119,14 @@ class ExpectedValues:
 
     def _transaction(self, asked: Command) -> bytes:
         """Like :meth:`_stored`, for each call of a transaction."""
-        body = encode_parts([
-            part._replace(body=self._stored(as_command(asked, part), part.args, part.body))
-            if _expects(part) else part
-            for part in _parts_of(asked)
-        ])
+        body = encode_parts(
+            [
+                part._replace(body=self._stored(as_command(asked, part), part.args, part.body))
+                if _expects(part)
+                else part
+                for part in _parts_of(asked)
+            ]
+        )
         return body if len(body) == len(asked.body) else asked.body  # A client may encode arguments longer.
 
     def _stored(self, asked: Command | CommandBatch, args: list[Any], body: bytes) -> bytes:
@@ -136,10 +139,20 @@ class ExpectedValues:
             if type(given) is not int or not 0 < given < length:
                 return body
             length = given
-        answer = self._applier.query(Query(
-            asked.slot, asked.epoch, asked.primitive, asked.partition, asked.type, get, Read.LINEARIZABLE, 0,
-            args[:keys], b"",
-        ))
+        answer = self._applier.query(
+            Query(
+                asked.slot,
+                asked.epoch,
+                asked.primitive,
+                asked.partition,
+                asked.type,
+                get,
+                Read.LINEARIZABLE,
+                0,
+                args[:keys],
+                b"",
+            )
+        )
         if answer[0] != Code.OK or len(answer) != ENTRY_AT + length:
             return body
         stored, expected = answer[ENTRY_AT:], body[:length]

@@ -32,7 +32,8 @@ UNPROVEN: Final = encode_answer(
     Code.UNAVAILABLE, 0, b"the replica could not prove in time that its state is as fresh as requested"
 )
 AHEAD: Final = encode_answer(
-    Code.BAD_REQUEST, 0,
+    Code.BAD_REQUEST,
+    0,
     b"the position is ahead of the group: it comes from another cluster, or from before a restore",
 )
 DRIFT_DIVISOR: Final = 50
@@ -66,8 +67,17 @@ class _ProvenState(NamedTuple):
 class FollowerReads:
     """The follower reads of one replica, and how fresh its state is known to be."""
 
-    __slots__ = ("_new", "_number", "_proofs", "_proven_ms", "_rounds", "_waiting",
-                 "has_left", "has_waiting", "patience")
+    __slots__ = (
+        "_new",
+        "_number",
+        "_proofs",
+        "_proven_ms",
+        "_rounds",
+        "_waiting",
+        "has_left",
+        "has_waiting",
+        "patience",
+    )
 
     def __init__(self) -> None:
         self._new: list[tuple[Origin, Query]] = []

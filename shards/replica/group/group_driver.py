@@ -69,9 +69,17 @@ class GroupDriver:
     """A replica of one group, with its state machine and the requests that wait."""
 
     def __init__(
-        self, node: NodeId, stored: StoredReplica, replica: Ordering, applier: Applier | None,
-        store: TimedGroups, nodes: dict[ReplicaId, NodeId], previous: GroupDriver | None = None,
-        timers: TimerScheduler | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
+        self,
+        node: NodeId,
+        stored: StoredReplica,
+        replica: Ordering,
+        applier: Applier | None,
+        store: TimedGroups,
+        nodes: dict[ReplicaId, NodeId],
+        previous: GroupDriver | None = None,
+        timers: TimerScheduler | None = None,
+        opener: StateOpener | None = None,
+        levels: Levels | None = None,
     ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed.
 
@@ -89,7 +97,12 @@ class GroupDriver:
         if previous is not None:
             self.applying.inherit(previous.applying)
         self.reads: Final[Reads] = Reads(
-            self.group, node, replica, self.leadership, self.applying, leases=self.leases,
+            self.group,
+            node,
+            replica,
+            self.leadership,
+            self.applying,
+            leases=self.leases,
             follower=FollowerReads() if previous is None else previous.reads.follower,
         )
         self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
@@ -229,8 +242,8 @@ class GroupDriver:
         self.applying.discard()
 
     def close(self, outbox: Outbox) -> None:
-        """Stops this driver for good, because its replica is to be destroyed. Refuses all requests that wait.
-        """
+        """Stops this driver for good, because its replica is to be destroyed. Refuses all requests that
+        wait."""
         self._leadership_lost(outbox)
         self.reads.close(outbox)
         self.halt()
@@ -257,7 +270,10 @@ class GroupDriver:
                 self.intake.use_stored_values()
             if self.intake.proposals and not self.intake.has_expected_values:
                 self.intake.proposals.enter(
-                    replica, self._log_time.now_ms(now_ms), self.applying.waiters, outbox.counts.round_us,
+                    replica,
+                    self._log_time.now_ms(now_ms),
+                    self.applying.waiters,
+                    outbox.counts.round_us,
                     self._levels.of_entries,
                 )
             self.reads.linearizable.begin(replica)
@@ -431,9 +447,13 @@ class GroupDriver:
         commit index, or to take over, sends one. Group 0 never waits, since the whole node acts on its state.
         """
         return (
-            self._is_fed and self.applying.may_apply and self.applying.taken_cost < GATHERED_COST_MAX
-            and self.replica.role == Role.FOLLOWER and self.replica.leader != 0
-            and not self.reads.are_due and self.group != SYSTEM_GROUP
+            self._is_fed
+            and self.applying.may_apply
+            and self.applying.taken_cost < GATHERED_COST_MAX
+            and self.replica.role == Role.FOLLOWER
+            and self.replica.leader != 0
+            and not self.reads.are_due
+            and self.group != SYSTEM_GROUP
         )
 
     def has_more(self, now_ms: int) -> bool:
@@ -464,17 +484,25 @@ class GroupDriver:
         """
         replica, applying, openings = self.replica, self.applying, self.intake.openings
         return not (
-            self.intake.proposals or self.reads.linearizable.has_waiting or self.has_more(now_ms)
+            self.intake.proposals
+            or self.reads.linearizable.has_waiting
+            or self.has_more(now_ms)
             or replica.has_ready
             or self.leadership.term != (replica.term if replica.role == Role.LEADER else 0)
-            or self.reads.follower.has_waiting or openings.parked or openings.lookups
-            or applying.has_deletions or applying.has_comparisons or applying.may_apply or applying.must_flush
-            or applying.asks_level or self.leases.is_due(now_ms)
+            or self.reads.follower.has_waiting
+            or openings.parked
+            or openings.lookups
+            or applying.has_deletions
+            or applying.has_comparisons
+            or applying.may_apply
+            or applying.must_flush
+            or applying.asks_level
+            or self.leases.is_due(now_ms)
         )
 
     def may_quiesce(self, present: Container[NodeId]) -> bool:
-        """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are up.
-        """
+        """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are
+        up."""
         missing = [member for member, node in self.leadership.nodes.items() if node not in present]
         return self.replica.may_quiesce(missing) and not self.is_halted
 
@@ -550,7 +578,11 @@ class SyncWait:
     __slots__ = ("driver", "last", "messages", "reads", "term")
 
     def __init__(
-        self, driver: GroupDriver, messages: Sequence[Message], term: Term, last: Index,
+        self,
+        driver: GroupDriver,
+        messages: Sequence[Message],
+        term: Term,
+        last: Index,
         reads: Sequence[ReadState] | None = None,
     ) -> None:
         self.driver: Final = driver

@@ -82,8 +82,16 @@ class HashJob:
     """Hashes one snapshot of a group's rows."""
 
     __slots__ = (
-        "_bytes_left", "_hash", "_nonce", "_revision", "_rows", "_rows_left", "_walk", "is_paced",
-        "slice_bytes", "slice_rows",
+        "_bytes_left",
+        "_hash",
+        "_nonce",
+        "_revision",
+        "_rows",
+        "_rows_left",
+        "_walk",
+        "is_paced",
+        "slice_bytes",
+        "slice_rows",
     )
 
     def __init__(self, nonce: bytes, revision: int, snapshot: StateView) -> None:

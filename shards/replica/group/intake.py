@@ -55,7 +55,14 @@ class Intake:
     """Takes the requests of one group."""
 
     __slots__ = (
-        "_applying", "_group", "_leadership", "_node", "_reads", "has_expected_values", "held", "openings",
+        "_applying",
+        "_group",
+        "_leadership",
+        "_node",
+        "_reads",
+        "has_expected_values",
+        "held",
+        "openings",
         "proposals",
     )
 
@@ -107,7 +114,11 @@ class Intake:
             outbox.answer(origin, encode_answer(refused.code, 0, refused.text.encode(errors="replace")))
 
     def _submit_command(
-        self, origin: Origin, data: bytes, command: Command | CommandBatch, outbox: Outbox,
+        self,
+        origin: Origin,
+        data: bytes,
+        command: Command | CommandBatch,
+        outbox: Outbox,
         table: PartitionTable | None,
     ) -> None:
         slot = command.slot
@@ -197,9 +208,9 @@ class Intake:
     def use_stored_values(self) -> None:
         """Replaces the values that queued commands expect with the stored bytes where both are equal."""
         comparing = ExpectedValues(self._applier)
-        self.proposals.replace([
-            (*comparing.prepare(data, record), origin) for data, record, origin in self.proposals
-        ])
+        self.proposals.replace(
+            [(*comparing.prepare(data, record), origin) for data, record, origin in self.proposals]
+        )
         self.has_expected_values = False
 
     def hold(self, move: int, slots: Collection[int], outbox: Outbox) -> None:
@@ -266,8 +277,8 @@ class Intake:
                 outbox.answer(origin, refusal)
 
     def opened(self, slot: int, outbox: Outbox) -> None:
-        """Resumes the requests that waited, once the opening was applied, or refused because of a deletion.
-        """
+        """Resumes the requests that waited, once the opening was applied, or refused because of a
+        deletion."""
         waited = self.openings.release(slot)
         while waited:
             self.submit(*waited.popleft(), outbox)

@@ -107,7 +107,8 @@ class LinearizableReads:
         if not self._proofs:
             return _NO_PROOFS
         return [
-            proof for earlier in [known for known in self._proofs if known <= context]
+            proof
+            for earlier in [known for known in self._proofs if known <= context]
             for proof in self._proofs.pop(earlier)
         ]
 

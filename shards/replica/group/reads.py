@@ -39,13 +39,29 @@ class Reads:
     """The reads of one replica."""
 
     __slots__ = (
-        "_applying", "_group", "_leadership", "_leases", "_listings", "_node", "_replica", "follower",
-        "held", "is_halted", "linearizable", "openings",
+        "_applying",
+        "_group",
+        "_leadership",
+        "_leases",
+        "_listings",
+        "_node",
+        "_replica",
+        "follower",
+        "held",
+        "is_halted",
+        "linearizable",
+        "openings",
     )
 
     def __init__(
-        self, group: GroupId, node: NodeId, replica: Ordering, leadership: Leadership, applying: Applying,
-        leases: LeaderLeases, follower: FollowerReads,
+        self,
+        group: GroupId,
+        node: NodeId,
+        replica: Ordering,
+        leadership: Leadership,
+        applying: Applying,
+        leases: LeaderLeases,
+        follower: FollowerReads,
     ) -> None:
         """``node``: the one that this replica is on."""
         self._group: Final = group

@@ -74,8 +74,8 @@ class LogTime:
         self._base_ms, self._elected_ms = max(log_ms, self.heard_in(last_term)), now_ms
 
     def heard_in(self, last_term: Term) -> int:
-        """The log time in the last heartbeat, if that came from the leader of the last entry's term; else 0.
-        """
+        """The log time in the last heartbeat, if that came from the leader of the last entry's term; else
+        0."""
         return self.heard_ms if self._heard_term == last_term else 0
 
     def quiesced(self) -> None:

@@ -38,15 +38,30 @@ class Effects:
     """The driver's work after a round, in this order."""
 
     __slots__ = (
-        "alarms", "bad_peers", "clients", "close", "goes_on", "news", "notes", "peers", "slow",
-        "sync_round", "traced", "wake_in_ms",
+        "alarms",
+        "bad_peers",
+        "clients",
+        "close",
+        "goes_on",
+        "news",
+        "notes",
+        "peers",
+        "slow",
+        "sync_round",
+        "traced",
+        "wake_in_ms",
     )
 
     def __init__(
-        self, *, peers: dict[NodeId, list[tuple[int, bytes]]] | None = None,
-        clients: dict[int, list[bytes]] | None = None, close: list[int] | None = None,
-        bad_peers: list[tuple[NodeId, str]] | None = None, sync_round: int | None = None,
-        wake_in_ms: int = 1000, goes_on: bool = False,
+        self,
+        *,
+        peers: dict[NodeId, list[tuple[int, bytes]]] | None = None,
+        clients: dict[int, list[bytes]] | None = None,
+        close: list[int] | None = None,
+        bad_peers: list[tuple[NodeId, str]] | None = None,
+        sync_round: int | None = None,
+        wake_in_ms: int = 1000,
+        goes_on: bool = False,
     ) -> None:
         self.peers: dict[NodeId, list[tuple[int, bytes]]] = {} if peers is None else peers
         """Encoded sections for each peer, with their :class:`Priority`. The driver packs them into frames."""

@@ -57,11 +57,22 @@ class ProposedEntry:
     """An entry that this replica proposed: its records, and the requests to answer."""
 
     __slots__ = (
-        "arrived_us", "committed_us", "origins", "proposed_us", "records", "synced_us", "term", "written_us",
+        "arrived_us",
+        "committed_us",
+        "origins",
+        "proposed_us",
+        "records",
+        "synced_us",
+        "term",
+        "written_us",
     )
 
     def __init__(
-        self, term: Term, records: Sequence[Record], origins: Sequence[Origin], arrived_us: int = 0,
+        self,
+        term: Term,
+        records: Sequence[Record],
+        origins: Sequence[Origin],
+        arrived_us: int = 0,
         proposed_us: int = 0,
     ) -> None:
         self.arrived_us: Final = arrived_us

@@ -122,7 +122,8 @@ class Forwarding:
         for node, under_way in self._pending.items():
             levels = self.levels.get(node)
             if (
-                levels is not None and levels.know(LEVEL_OF_WITHDRAWALS)
+                levels is not None
+                and levels.know(LEVEL_OF_WITHDRAWALS)
                 and any(key[0] == connection for key in under_way)
             ):
                 outbox.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))

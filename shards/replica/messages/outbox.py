@@ -32,8 +32,14 @@ a quarter of them."""
 
 _URGENT = frozenset(
     (
-        MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.VOTE, MessageKind.VOTE_REPLY,
-        MessageKind.TIMEOUT_NOW, MessageKind.SUSPECT, MessageKind.SUSPECT_REPLY, MessageKind.VIEW_REQUEST,
+        MessageKind.PRE_VOTE,
+        MessageKind.PRE_VOTE_REPLY,
+        MessageKind.VOTE,
+        MessageKind.VOTE_REPLY,
+        MessageKind.TIMEOUT_NOW,
+        MessageKind.SUSPECT,
+        MessageKind.SUSPECT_REPLY,
+        MessageKind.VIEW_REQUEST,
         MessageKind.VIEW_REPORT,
     )
 )
@@ -65,9 +71,23 @@ class Outbox:
     """The messages of one round."""
 
     __slots__ = (
-        "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
-        "_last_raft", "_last_section", "_node", "congestion", "counts", "effects", "event_bytes",
-        "internal", "over_quota", "send",
+        "_answer_count",
+        "_answers",
+        "_answers_early",
+        "_beats",
+        "_early_min",
+        "_keepalives",
+        "_last_group",
+        "_last_raft",
+        "_last_section",
+        "_node",
+        "congestion",
+        "counts",
+        "effects",
+        "event_bytes",
+        "internal",
+        "over_quota",
+        "send",
     )
 
     def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:

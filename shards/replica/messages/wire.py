@@ -174,9 +174,21 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
     entries = message.entries
     if not entries:
         return _RAFT_SECTION.pack(
-            SectionKind.RAFT, RAFT_BYTES, group, message.kind, message.reject, message.sender,
-            message.receiver, message.term, message.index, message.log_term, message.commit, message.hint,
-            message.context, message.clock, 0,
+            SectionKind.RAFT,
+            RAFT_BYTES,
+            group,
+            message.kind,
+            message.reject,
+            message.sender,
+            message.receiver,
+            message.term,
+            message.index,
+            message.log_term,
+            message.commit,
+            message.hint,
+            message.context,
+            message.clock,
+            0,
         )
     parts = [b""]
     size = RAFT_BYTES
@@ -186,9 +198,21 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
         parts.append(record)
         size += 4 + len(record)
     parts[0] = _RAFT_SECTION.pack(
-        SectionKind.RAFT, size, group, message.kind, message.reject, message.sender, message.receiver,
-        message.term, message.index, message.log_term, message.commit, message.hint, message.context,
-        message.clock, len(entries),
+        SectionKind.RAFT,
+        size,
+        group,
+        message.kind,
+        message.reject,
+        message.sender,
+        message.receiver,
+        message.term,
+        message.index,
+        message.log_term,
+        message.commit,
+        message.hint,
+        message.context,
+        message.clock,
+        len(entries),
     )
     return b"".join(parts)
 
@@ -196,10 +220,17 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
 def are_alike(one: Message, other: Message) -> bool:
     """Whether two messages of a group differ only in their receivers."""
     if (
-        one.kind != other.kind or one.sender != other.sender or one.term != other.term
-        or one.index != other.index or one.log_term != other.log_term or one.commit != other.commit
-        or one.reject != other.reject or one.hint != other.hint or one.context != other.context
-        or one.clock != other.clock or len(one.entries) != len(other.entries)
+        one.kind != other.kind
+        or one.sender != other.sender
+        or one.term != other.term
+        or one.index != other.index
+        or one.log_term != other.log_term
+        or one.commit != other.commit
+        or one.reject != other.reject
+        or one.hint != other.hint
+        or one.context != other.context
+        or one.clock != other.clock
+        or len(one.entries) != len(other.entries)
     ):
         return False
     return all(entry is other.entries[at] for at, entry in enumerate(one.entries))
@@ -239,18 +270,37 @@ def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
 def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
     """Decodes a message that was checked. The offsets are those of ``_RAFT``."""
     return Message(
-        data[at + _KIND_AT], ReplicaId(u64_at(data, at + 6)), ReplicaId(u64_at(data, at + 14)),
-        Term(u64_at(data, at + 22)), Index(u64_at(data, at + _INDEX_AT)), Term(u64_at(data, at + 38)),
-        Index(u64_at(data, at + 46)), entries, data[at + _FLAGS_AT] == 1, Index(u64_at(data, at + 54)),
-        u64_at(data, at + 62), u64_at(data, at + 70),
+        data[at + _KIND_AT],
+        ReplicaId(u64_at(data, at + 6)),
+        ReplicaId(u64_at(data, at + 14)),
+        Term(u64_at(data, at + 22)),
+        Index(u64_at(data, at + _INDEX_AT)),
+        Term(u64_at(data, at + 38)),
+        Index(u64_at(data, at + 46)),
+        entries,
+        data[at + _FLAGS_AT] == 1,
+        Index(u64_at(data, at + 54)),
+        u64_at(data, at + 62),
+        u64_at(data, at + 70),
     )
 
 
 def encode_beat(group: GroupId, message: Message) -> bytes:
     """Encodes a heartbeat or its reply, for a HEARTBEATS section."""
     return _RAFT.pack(
-        group, message.kind, message.reject, message.sender, message.receiver, message.term, message.index,
-        message.log_term, message.commit, message.hint, message.context, message.clock, 0,
+        group,
+        message.kind,
+        message.reject,
+        message.sender,
+        message.receiver,
+        message.term,
+        message.index,
+        message.log_term,
+        message.commit,
+        message.hint,
+        message.context,
+        message.clock,
+        0,
     )
 
 

@@ -56,8 +56,8 @@ class Grant(NamedTuple):
         return self.namespace is None and self.type == ANY_TYPE and self.is_prefix and not self.name
 
     def covers(self, namespace: str, type: int, name: str) -> bool:
-        """Whether the right is for that primitive. With ``ANY_TYPE`` it must be for all types of this name.
-        """
+        """Whether the right is for that primitive. With ``ANY_TYPE`` it must be for all types of this
+        name."""
         if self.namespace is not None and self.namespace != namespace:
             return False
         if self.type != ANY_TYPE and self.type != type:

@@ -220,9 +220,15 @@ class SystemMachine(Machine):
         recoveries = ctx.table(SETTINGS).get(RECOVERIES.encode())
         reports = [] if recoveries is None else unpack(recoveries)[0]
         ctx.table(SETTINGS).put(RECOVERIES.encode(), pack([[*reports, report]]))
-        _save(ctx, facts._replace(
-            version=facts.version + 1, cluster_id=cluster_id, next_group=next_group, next_replica=next_replica
-        ))
+        _save(
+            ctx,
+            facts._replace(
+                version=facts.version + 1,
+                cluster_id=cluster_id,
+                next_group=next_group,
+                next_replica=next_replica,
+            ),
+        )
         return OK
 
     # --- Nodes --------------------------------------------------------------------------------------
@@ -260,9 +266,12 @@ class SystemMachine(Machine):
         _save_member(ctx, Member(node, state, labels=labels_of(unpack(body))))
         replica = ReplicaId(facts.next_replica)
         _save_placed(ctx, SYSTEM_GROUP, (*replicas, PlacedReplica(replica, node, ReplicaRole.LEARNER)))
-        _save(ctx, facts._replace(
-            version=facts.version + 1, next_node=facts.next_node + 1, next_replica=facts.next_replica + 1
-        ))
+        _save(
+            ctx,
+            facts._replace(
+                version=facts.version + 1, next_node=facts.next_node + 1, next_replica=facts.next_replica + 1
+            ),
+        )
         return Code.OK, pack([node, replica])
 
     def _member(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
@@ -333,9 +342,12 @@ class SystemMachine(Machine):
         group = GroupId(facts.next_group)
         _save_placed(ctx, group, tuple(placed))
         ctx.table(INITIAL_REPLICAS).put(U32.pack(group), pack([one.replica for one in placed]))
-        _save(ctx, facts._replace(
-            version=facts.version + 1, next_group=group + 1, next_replica=facts.next_replica + len(nodes)
-        ))
+        _save(
+            ctx,
+            facts._replace(
+                version=facts.version + 1, next_group=group + 1, next_replica=facts.next_replica + len(nodes)
+            ),
+        )
         return Code.OK, U32.pack(group)
 
     def _delete_group(self, ctx: Context, facts: _Facts, group: int) -> Result:
@@ -548,7 +560,9 @@ class _Reader:
         elif op in (SystemOp.FOUND, SystemOp.LEVEL, SystemOp.RECOVER):
             self._touched = None
         elif self._touched is not None and op in (
-            SystemOp.PLACE, SystemOp.CREATE_GROUP, SystemOp.DELETE_GROUP
+            SystemOp.PLACE,
+            SystemOp.CREATE_GROUP,
+            SystemOp.DELETE_GROUP,
         ):
             self._touched.add(GroupId(args[0]))
         elif self._touched is not None and op == SystemOp.ADMIT:

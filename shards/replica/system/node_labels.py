@@ -2,7 +2,7 @@
 
 A node that has the versions 1 and 2 of the machine ``Auction`` has the label ``machine:Auction=1,2``, by
 which leaders know what all nodes can run. One that serves clients of another protocol has a label such as
-``service:etcd=10.0.0.1:2379``. Users cannot set such labels, since the names of theirs have no colon. """
+``service:etcd=10.0.0.1:2379``. Users cannot set such labels, since the names of theirs have no colon."""
 
 from __future__ import annotations
 
@@ -46,9 +46,12 @@ def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
             continue
         here = {
             name.removeprefix(_MACHINE): frozenset(map(int, versions.split(",")))
-            for name, versions in member.labels if name.startswith(_MACHINE)
+            for name, versions in member.labels
+            if name.startswith(_MACHINE)
         }
-        found = here if found is None else {
-            name: versions & here[name] for name, versions in found.items() if name in here
-        }
+        found = (
+            here
+            if found is None
+            else {name: versions & here[name] for name, versions in found.items() if name in here}
+        )
     return found or {}

@@ -23,8 +23,16 @@ def ordering_of(state: ClusterState | None) -> str:
 
 
 def open_replica(
-    ordering: str, replica: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
-    applied: Index, config: Config, random: Random, *, unsynced: bool = False,
+    ordering: str,
+    replica: ReplicaId,
+    membership: Membership,
+    hard_state: HardState,
+    log: LogReader,
+    applied: Index,
+    config: Config,
+    random: Random,
+    *,
+    unsynced: bool = False,
 ) -> Ordering:
     """Opens a stored replica with the protocol that ``ordering`` names."""
     protocol: Callable[..., Ordering] = Replica

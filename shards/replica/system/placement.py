@@ -63,7 +63,14 @@ class Placement:
     """The replicas of this node, and the nodes of others, by the cluster's state."""
 
     __slots__ = (
-        "_cluster", "_machine", "_machines", "_revision", "_slots", "_system_nodes", "changed", "node",
+        "_cluster",
+        "_machine",
+        "_machines",
+        "_revision",
+        "_slots",
+        "_system_nodes",
+        "changed",
+        "node",
     )
 
     def __init__(self, node: NodeId, cluster: KnownCluster) -> None:

@@ -47,8 +47,10 @@ STORING: Final = (Kind.KEYS, Kind.BYTES)
 """The quotas that stop calls which may store something."""
 MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `compact`)"
 REMEDIES: Final[Mapping[str, str]] = {
-    Kind.KEYS: "remove some", Kind.BYTES: MAKES_ROOM,
-    Kind.WAITING: "try again when fewer wait", Kind.WATCHES: "end some",
+    Kind.KEYS: "remove some",
+    Kind.BYTES: MAKES_ROOM,
+    Kind.WAITING: "try again when fewer wait",
+    Kind.WATCHES: "end some",
 }
 """The remedy, for messages."""
 
@@ -112,13 +114,12 @@ def reached_records(
         if Kind.KEYS in used:
             wanted[_OVER + namespace] = encoded[:IDS_A_RECORD]
     present = {
-        name: value for name, value in settings.items()
+        name: value
+        for name, value in settings.items()
         if name in (_OVER + namespace, _REACHED + namespace) or _namespace_of_ids(name) == namespace
     }
     names = [*wanted, *(name for name in present if name not in wanted)]
-    return [
-        setting_record(name, wanted.get(name)) for name in names if wanted.get(name) != present.get(name)
-    ]
+    return [setting_record(name, wanted.get(name)) for name in names if wanted.get(name) != present.get(name)]
 
 
 def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
@@ -158,9 +159,9 @@ def refusals(settings: Mapping[str, Any]) -> Refusals:
     limits = quotas(settings)
     for namespace, used in reached(settings).items():
         limit = limits.get(namespace, {})
-        over = Over(*(
-            refusal(namespace, limit, used, kinds) for kinds in (STORING, (Kind.WAITING,), (Kind.WATCHES,))
-        ))
+        over = Over(
+            *(refusal(namespace, limit, used, kinds) for kinds in (STORING, (Kind.WAITING,), (Kind.WATCHES,)))
+        )
         if over.storing is not None:
             namespaces[namespace] = over.storing
         if any(over):

@@ -78,8 +78,15 @@ def node_row(node: NodeInfo) -> list[Any]:
 
 
 def bootstrap_record(
-    cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
-    level: int = LEVEL_MIN, ordering: str = RAFT,
+    cluster_id: bytes,
+    salt: bytes,
+    groups: int,
+    replicas: int,
+    nodes: list[NodeInfo],
+    *,
+    together: bool,
+    level: int = LEVEL_MIN,
+    ordering: str = RAFT,
 ) -> bytes:
     """Encodes the record that bootstraps a cluster, with ``groups`` data groups of ``replicas`` replicas
     each."""
@@ -101,7 +108,11 @@ def level_record(level: int) -> bytes:
 
 
 def admit_record(
-    name: str, client_address: str, peer_address: str, store_id: bytes, state: int,
+    name: str,
+    client_address: str,
+    peer_address: str,
+    store_id: bytes,
+    state: int,
     labels: Iterable[tuple[str, str]] = (),
 ) -> bytes:
     """Encodes the record that admits a node."""
@@ -124,9 +135,7 @@ def forget_record(node: NodeId) -> bytes:
     return _record(SystemOp.FORGET, [node])
 
 
-def place_record(
-    group: GroupId, expected: Sequence[PlacedReplica], wanted: Sequence[PlacedReplica]
-) -> bytes:
+def place_record(group: GroupId, expected: Sequence[PlacedReplica], wanted: Sequence[PlacedReplica]) -> bytes:
     """Encodes the record that changes where a group's replicas belong."""
     body = pack([[list(one) for one in rows] for rows in (expected, wanted)])
     return _record(SystemOp.PLACE, [group], body)
@@ -193,8 +202,14 @@ def revoke_record(token: str) -> bytes:
 
 
 def recover_record(
-    node: NodeId, cluster_id: bytes, replicas: Mapping[GroupId, int], next_group: int, next_replica: int,
-    owners: Sequence[int], epochs: Sequence[int], report: list[Any],
+    node: NodeId,
+    cluster_id: bytes,
+    replicas: Mapping[GroupId, int],
+    next_group: int,
+    next_replica: int,
+    owners: Sequence[int],
+    epochs: Sequence[int],
+    report: list[Any],
 ) -> bytes:
     """Encodes the record that makes a node the whole cluster, with one replica of each group."""
     numbers = [len(replicas)]

@@ -37,7 +37,9 @@ class NodeState:
 
 
 NODE_STATES: Final = {
-    NodeState.ACTIVE: "active", NodeState.SPARE: "spare", NodeState.LEAVING: "leaving",
+    NodeState.ACTIVE: "active",
+    NodeState.SPARE: "spare",
+    NodeState.LEAVING: "leaving",
     NodeState.LOST: "lost",
 }
 
@@ -136,8 +138,8 @@ class ClusterState(NamedTuple):
     """The level of log entries that carry none: the cluster's level before it was raised to 5."""
 
     def initial_replicas_of(self, group: GroupId) -> tuple[ReplicaId, ...]:
-        """The replicas that the group started with. Each of them starts as a voter, all others as learners.
-        """
+        """The replicas that the group started with. Each of them starts as a voter, all others as
+        learners."""
         found = self.initial_replicas.get(group)
         return found or tuple(placed.replica for placed in self.placements[group])
 

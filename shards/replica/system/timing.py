@@ -60,6 +60,7 @@ def timing_of(state: ClusterState | None) -> Timing:
 def describe_timing(timing: Timing) -> Timeouts:
     """The fields for operators, in seconds."""
     return {
-        "election_s": timing.election_ms / 1000, "heartbeat_s": timing.heartbeat_ms / 1000,
+        "election_s": timing.election_ms / 1000,
+        "heartbeat_s": timing.heartbeat_ms / 1000,
         "session_timeout_min_s": shortest_timeout_ms(timing.election_ms) / 1000,
     }

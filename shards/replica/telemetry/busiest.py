@@ -65,8 +65,12 @@ class Busiest:
         else:
             return  # The node's own, or a session's.
         sampled = Sampled(
-            group, record.type, record.primitive, _key(record.type, record.op, args, is_query=False),
-            record.session_id, 0,
+            group,
+            record.type,
+            record.primitive,
+            _key(record.type, record.op, args, is_query=False),
+            record.session_id,
+            0,
         )
         self._add(now_us, sampled, entries * len(records) * calls)
 

@@ -32,7 +32,19 @@ from quorate.shards.replica.telemetry.traces import Traces, trace_id
 
 CODES: Final = 256
 BOUNDS_US: Final[Sequence[int]] = (  # Compiled code would build a plain tuple anew for each use.
-    250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
+    250,
+    500,
+    1000,
+    2500,
+    5000,
+    10_000,
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
     5_000_000,
 )
 """Upper bounds of the buckets for durations."""
@@ -92,9 +104,25 @@ class Counts:
     """The counts of one node since its start."""
 
     __slots__ = (
-        "_above_us", "_answered", "_applied", "_bucket", "_clock", "_joining", "_settled", "_up_to_us",
-        "busiest", "commands", "elected", "entries", "leaderships_lost", "queries", "refused", "round_us",
-        "slow", "traces", "won",
+        "_above_us",
+        "_answered",
+        "_applied",
+        "_bucket",
+        "_clock",
+        "_joining",
+        "_settled",
+        "_up_to_us",
+        "busiest",
+        "commands",
+        "elected",
+        "entries",
+        "leaderships_lost",
+        "queries",
+        "refused",
+        "round_us",
+        "slow",
+        "traces",
+        "won",
     )
 
     def __init__(self, clock: Clock | None = None, slow_ms: int = 0) -> None:
@@ -133,8 +161,10 @@ class Counts:
         """The sums, for the status."""
         calls = [*self.commands.values(), *self.queries.values()]
         return {
-            "calls": sum(sum(one.outcomes) for one in calls), "slow": self.slow.count,
-            "refused": sum(self.refused), "elections_won": self.elected,
+            "calls": sum(sum(one.outcomes) for one in calls),
+            "slow": self.slow.count,
+            "refused": sum(self.refused),
+            "elections_won": self.elected,
         }
 
     def applied(self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]) -> None:
@@ -163,13 +193,13 @@ class Counts:
         if counts is not None:
             self._applied.append((group, entry, counts, total))
 
-    def answered(
-        self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int
-    ) -> None:
+    def answered(self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int) -> None:
         """Counts a query that was just answered."""
         served = self._joining
         if (
-            served is not None and served.arrived_us == arrived_us and served.group == group
+            served is not None
+            and served.arrived_us == arrived_us
+            and served.group == group
             and served.type == query.type
         ):
             served.calls += 1
@@ -191,8 +221,8 @@ class Counts:
             counts.others[answer[0]] += 1
 
     def settle(self) -> None:
-        """Times everything that was applied or answered since the last call. Call it when the answers leave.
-        """
+        """Times everything that was applied or answered since the last call. Call it when the answers
+        leave."""
         applied, answered = self._applied, self._answered
         if applied:
             self._applied = []
@@ -238,7 +268,9 @@ class Counts:
                 )
 
     def _sample(
-        self, now_us: int, applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
+        self,
+        now_us: int,
+        applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
         answered: Sequence[_Served],
     ) -> None:
         """Takes one of these calls, to find out what keeps the node busy."""
@@ -260,17 +292,25 @@ class Counts:
         """Tells what became of an entry's traced calls. Returns the first one's trace, or an empty text."""
         found, committed_us = "", entry.committed_us or now_us
         steps = (
-            ("propose", entry.proposed_us), ("sync", min(entry.synced_us or committed_us, committed_us)),
-            ("commit", committed_us), ("apply", now_us),
+            ("propose", entry.proposed_us),
+            ("sync", min(entry.synced_us or committed_us, committed_us)),
+            ("commit", committed_us),
+            ("apply", now_us),
         )
         for at, origin in enumerate(entry.origins):
             contexts = self.traces.pop(origin.connection, origin.request)
             if contexts:
                 found = found or trace_id(contexts[0])
-                self.traces.served(TracedCall(
-                    contexts, command_name(entry.records[at]), group, len(entry.records), entry.arrived_us,
-                    steps,
-                ))
+                self.traces.served(
+                    TracedCall(
+                        contexts,
+                        command_name(entry.records[at]),
+                        group,
+                        len(entry.records),
+                        entry.arrived_us,
+                        steps,
+                    )
+                )
         return found
 
     def _trace_query(self, served: _Served, now_us: int) -> str:

@@ -46,8 +46,16 @@ class Journal:
     """The journal of one node."""
 
     __slots__ = (
-        "_before", "_counts", "_events", "_is_disk_full", "_next", "_refused", "_seconds", "_since_ms",
-        "_slow", "_state",
+        "_before",
+        "_counts",
+        "_events",
+        "_is_disk_full",
+        "_next",
+        "_refused",
+        "_seconds",
+        "_since_ms",
+        "_slow",
+        "_state",
     )
 
     def __init__(self, counts: Counts, now_ms: int) -> None:
@@ -145,10 +153,12 @@ class Journal:
         """Everything after the entry ``after``, as plain values. ``last`` is the number to go on with."""
         return {
             "last": self._next,
-            "events": _told(now_ms, after, self._events), "slow": _told(now_ms, after, self._slow),
+            "events": _told(now_ms, after, self._events),
+            "slow": _told(now_ms, after, self._slow),
             "seconds": [
                 [second.number, second.span_ms, list(second.calls), second.refused]
-                for second in self._seconds if second.number > after
+                for second in self._seconds
+                if second.number > after
             ],
         }
 
@@ -156,5 +166,6 @@ class Journal:
 def _told(now_ms: int, after: int, found: Iterable[Happening]) -> list[dict[str, Any]]:
     return [
         {"number": one.number, "ms_ago": max(0, now_ms - one.at_ms), "kind": one.kind, **one.fields}
-        for one in found if one.number > after
+        for one in found
+        if one.number > after
     ]

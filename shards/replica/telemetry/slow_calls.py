@@ -19,8 +19,8 @@ _NONE: Final[Sequence[dict[str, Any]]] = ()
 
 
 class SlowCalls:
-    """The slow calls of a node. It notes what they did and where their time went, but no name, key or value.
-    """
+    """The slow calls of a node. It notes what they did and where their time went, but no name, key or
+    value."""
 
     __slots__ = ("_began_us", "_left_out", "_lines", "_noted", "count", "limit_us")
 
@@ -61,26 +61,47 @@ class SlowCalls:
             count += len(record.args) if isinstance(record, CommandBatch) else 1
         committed_us = entry.committed_us or now_us
         sync_us = max(0, min(entry.synced_us or committed_us, committed_us) - entry.written_us)
-        self._add(count, now_us, trace, {
-            "operation": command_name(first), "group": int(group), "calls": count,
-            "total_ms": _ms(now_us - entry.arrived_us),
-            "queue_ms": _ms(entry.proposed_us - entry.arrived_us),
-            "sync_ms": _ms(sync_us),
-            "replication_ms": _ms(committed_us - entry.proposed_us - sync_us),
-            "apply_ms": _ms(now_us - committed_us),
-        })
+        self._add(
+            count,
+            now_us,
+            trace,
+            {
+                "operation": command_name(first),
+                "group": int(group),
+                "calls": count,
+                "total_ms": _ms(now_us - entry.arrived_us),
+                "queue_ms": _ms(entry.proposed_us - entry.arrived_us),
+                "sync_ms": _ms(sync_us),
+                "replication_ms": _ms(committed_us - entry.proposed_us - sync_us),
+                "apply_ms": _ms(now_us - committed_us),
+            },
+        )
 
     def add_query(
-        self, group: GroupId, asked: Query, calls: int, arrived_us: int, began_us: int, now_us: int,
+        self,
+        group: GroupId,
+        asked: Query,
+        calls: int,
+        arrived_us: int,
+        began_us: int,
+        now_us: int,
         trace: str = "",
     ) -> None:
         """Notes queries that were answered between ``began_us`` and ``now_us``. ``asked``: the first."""
         began_us = max(began_us, arrived_us)
-        self._add(calls, now_us, trace, {
-            "operation": query_name(asked), "group": int(group), "calls": calls,
-            "total_ms": _ms(now_us - arrived_us), "wait_ms": _ms(began_us - arrived_us),
-            "read_ms": _ms(now_us - began_us),
-        })
+        self._add(
+            calls,
+            now_us,
+            trace,
+            {
+                "operation": query_name(asked),
+                "group": int(group),
+                "calls": calls,
+                "total_ms": _ms(now_us - arrived_us),
+                "wait_ms": _ms(began_us - arrived_us),
+                "read_ms": _ms(now_us - began_us),
+            },
+        )
 
     def _add(self, calls: int, now_us: int, trace: str, line: dict[str, Any]) -> None:
         if trace:

@@ -43,8 +43,11 @@ class Traces:
         """Takes the envelope of a TRACES frame. Raises :class:`ProtocolError`."""
         for item in items:
             if (
-                type(item) is not list or len(item) != 2 or type(item[0]) is not int
-                or type(item[1]) is not bytes or len(item[1]) != CONTEXT_BYTES
+                type(item) is not list
+                or len(item) != 2
+                or type(item[0]) is not int
+                or type(item[1]) is not bytes
+                or len(item[1]) != CONTEXT_BYTES
             ):
                 raise malformed(FrameKind.TRACES, items)
             self.add(connection, item[0], (item[1],))

@@ -193,7 +193,9 @@ def compare(mine: Statement, theirs: Statement) -> Compatibility:
     if difference:
         # A node that has recorded a founding set stays; otherwise the younger one stops.
         i_stop = (bool(mine.founding_set), mine.age_ms, mine.name) < (
-            bool(theirs.founding_set), theirs.age_ms, theirs.name
+            bool(theirs.founding_set),
+            theirs.age_ms,
+            theirs.name,
         )
         return Compatibility(i_stop, not i_stop, difference)
     if mine.founding_set and theirs.founding_set:
@@ -324,10 +326,19 @@ class Founder:
         """This node's current statement, ``age_ms`` after its start."""
         started = self._started
         return Statement(
-            started.name, self._record.store_id, started.client_address, started.peer_address,
-            cluster=started.cluster, groups=started.groups, replicas=started.replicas,
-            founding_set=self.founding_set, formed=self.formed, clients=tuple(sorted(self._clients.items())),
-            age_ms=age_ms, together=started.together, ordering=started.ordering,
+            started.name,
+            self._record.store_id,
+            started.client_address,
+            started.peer_address,
+            cluster=started.cluster,
+            groups=started.groups,
+            replicas=started.replicas,
+            founding_set=self.founding_set,
+            formed=self.formed,
+            clients=tuple(sorted(self._clients.items())),
+            age_ms=age_ms,
+            together=started.together,
+            ordering=started.ordering,
         )
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
@@ -411,8 +422,17 @@ class Joined:
         self.levels: Final[dict[str, Levels]] = {}
         self.cluster_id: Final = cluster_id
         self._statement: Final = Statement(
-            name, store_id, client_address, peer_address, cluster=(), groups=1, replicas=1, founding_set=(),
-            formed=True, clients=(), age_ms=0,
+            name,
+            store_id,
+            client_address,
+            peer_address,
+            cluster=(),
+            groups=1,
+            replicas=1,
+            founding_set=(),
+            formed=True,
+            clients=(),
+            age_ms=0,
         )
 
     def statement(self, age_ms: int) -> Statement:

@@ -50,8 +50,14 @@ _OLDER_RELEASE: Final = "unknown purpose"
 
 
 async def ask_to_join(
-    network: Network, members: Sequence[Address], hello: Hello, request: JoinRequest, random: Random, *,
-    insist: bool, credentials: Credentials | None = None,
+    network: Network,
+    members: Sequence[Address],
+    hello: Hello,
+    request: JoinRequest,
+    random: Random,
+    *,
+    insist: bool,
+    credentials: Credentials | None = None,
 ) -> Admission | None:
     """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
     None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if

@@ -57,8 +57,19 @@ class PeerLink:
     """A connection that is up."""
 
     __slots__ = (
-        "_carried_bytes", "_congested", "_is_congested", "_measures_in", "backlog", "ended", "link", "name",
-        "pieces", "queue", "received_bytes", "sends", "silent_beats",
+        "_carried_bytes",
+        "_congested",
+        "_is_congested",
+        "_measures_in",
+        "backlog",
+        "ended",
+        "link",
+        "name",
+        "pieces",
+        "queue",
+        "received_bytes",
+        "sends",
+        "silent_beats",
     )
 
     def __init__(

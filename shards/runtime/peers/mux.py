@@ -144,8 +144,16 @@ class Mux:
     """This node's connections to its peers."""
 
     def __init__(
-        self, name: str, cluster: Mapping[str, Address], owner: Owner, random: Random, timing: MuxTiming, *,
-        network: Network = SYSTEM, poller: Poller | None = None, credentials: Credentials | None = None,
+        self,
+        name: str,
+        cluster: Mapping[str, Address],
+        owner: Owner,
+        random: Random,
+        timing: MuxTiming,
+        *,
+        network: Network = SYSTEM,
+        poller: Poller | None = None,
+        credentials: Credentials | None = None,
         announces_address: bool = False,
     ) -> None:
         """``poller`` polls the connections that are up. With ``credentials`` they use TLS. With
@@ -285,8 +293,12 @@ class Mux:
             try:
                 with self._counted(host):
                     transfer = await accept_secured(
-                        stream, self._network, self._credentials, self._timing.handshake_s,
-                        refused=_encode_disconnect, check=objection_to_peer,
+                        stream,
+                        self._network,
+                        self._credentials,
+                        self._timing.handshake_s,
+                        refused=_encode_disconnect,
+                        check=objection_to_peer,
                     )
             except OSError as error:
                 self._log_once(host, plain_reason(error))

@@ -116,8 +116,16 @@ class Peers:
     """The peers of one node. The multiplexer calls it as its ``Owner``."""
 
     def __init__(
-        self, founder: Founder | Joined, engine: EnginePort, *, name: str, store_id: bytes, boot_id: bytes,
-        node_ids: dict[str, NodeId], clock: Clock, wake: Callable[[], None],
+        self,
+        founder: Founder | Joined,
+        engine: EnginePort,
+        *,
+        name: str,
+        store_id: bytes,
+        boot_id: bytes,
+        node_ids: dict[str, NodeId],
+        clock: Clock,
+        wake: Callable[[], None],
     ) -> None:
         """``node_ids``: this node and its peers by name, as far as known. ``wake`` tells the engine's driver
         that there is something in the inbox."""
@@ -153,8 +161,15 @@ class Peers:
     def hello(self, purpose: int, expected: str) -> Hello:
         cluster_id = self._cluster_id
         return Hello(
-            PEER_VERSION, purpose, self._name, expected, store_id=self._store_id, boot_id=self._boot_id,
-            cluster_id=cluster_id, levels=OWN_LEVELS, node=self._node if cluster_id else 0,
+            PEER_VERSION,
+            purpose,
+            self._name,
+            expected,
+            store_id=self._store_id,
+            boot_id=self._boot_id,
+            cluster_id=cluster_id,
+            levels=OWN_LEVELS,
+            node=self._node if cluster_id else 0,
             features=Feature.PACING,
         )
 
@@ -195,7 +210,11 @@ class Peers:
         if refusal is not None:
             raise PeerRefused(refusal)
         record = admit_record(
-            hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
+            hello.name,
+            request.client_address,
+            request.peer_address,
+            hello.store_id,
+            request.state,
             labels=request.labels,
         )
         with trio.move_on_after(ADMIT_S):

@@ -83,12 +83,25 @@ class PeerQueue:
     """The send queue."""
 
     __slots__ = (
-        "_bytes", "_drop_bytes", "_dropped", "_lanes", "_lanes_made", "_queued_bytes_max", "_sink", "_turns",
-        "_urgent", "answer_bytes", "window",
+        "_bytes",
+        "_drop_bytes",
+        "_dropped",
+        "_lanes",
+        "_lanes_made",
+        "_queued_bytes_max",
+        "_sink",
+        "_turns",
+        "_urgent",
+        "answer_bytes",
+        "window",
     )
 
     def __init__(
-        self, sink: Sink, window: Window | None = None, *, drop_bytes: int = DROP_BYTES,
+        self,
+        sink: Sink,
+        window: Window | None = None,
+        *,
+        drop_bytes: int = DROP_BYTES,
         queued_bytes_max: int = QUEUED_BYTES_MAX,
     ) -> None:
         """``window`` is None if the peer knows neither pieces nor marks."""

@@ -33,8 +33,17 @@ class Window:
     """The window of one direction of a connection."""
 
     __slots__ = (
-        "_clock", "_confirmed", "_confirmed_bytes", "_is_measuring", "_marks", "_size", "_told_us",
-        "_unconfirmed", "patience", "round_trip_us", "unmarked",
+        "_clock",
+        "_confirmed",
+        "_confirmed_bytes",
+        "_is_measuring",
+        "_marks",
+        "_size",
+        "_told_us",
+        "_unconfirmed",
+        "patience",
+        "round_trip_us",
+        "unmarked",
     )
 
     def __init__(self, clock: Callable[[], float]) -> None:

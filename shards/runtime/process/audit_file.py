@@ -147,8 +147,12 @@ class AuditFile:
     ) -> None:
         line: dict[str, str | int] = {
             "time": datetime.fromtimestamp(self._now(), UTC).isoformat(timespec="milliseconds"),
-            "node": self._node, "address": caller.address, "user": caller.user, "operation": operation,
-            "object": target, "outcome": outcome,
+            "node": self._node,
+            "address": caller.address,
+            "user": caller.user,
+            "operation": operation,
+            "object": target,
+            "outcome": outcome,
         }
         if caller.via:
             line["via"] = caller.via

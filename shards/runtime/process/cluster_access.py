@@ -21,8 +21,13 @@ class ClusterAccess:
     """Reads what a node knows of its cluster, and asks group 0 to log records."""
 
     def __init__(
-        self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
-        connected_peers: Mapping[NodeId, bytes], propose: Propose, wake: Callable[[], None],
+        self,
+        node: NodeId,
+        cluster: KnownCluster,
+        groups: Mapping[GroupId, GroupDriver],
+        connected_peers: Mapping[NodeId, bytes],
+        propose: Propose,
+        wake: Callable[[], None],
     ) -> None:
         """``wake`` wakes the engine's driver."""
         self._node: Final = node
@@ -58,8 +63,10 @@ class ClusterAccess:
         away = {node for node, one in state.members.items() if one.state != NodeState.LOST}
         away.difference_update(self.connected_ids)
         return {
-            state.shard_map.nodes[one.node].name for placed in (state.placements.values() if away else ())
-            for one in placed if one.node in away and one.role == ReplicaRole.VOTER
+            state.shard_map.nodes[one.node].name
+            for placed in (state.placements.values() if away else ())
+            for one in placed
+            if one.node in away and one.role == ReplicaRole.VOTER
         }
 
     @property

@@ -171,8 +171,11 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
         return None
     try:
         return Credentials(
-            config.tls, allows_plaintext=config.allows_plaintext, accepts_tokens=config.accepts_tokens,
-            protocols=("h2", "http/1.1") if config.etcd or config.grpc else (), check=NodeCertificateCheck(),
+            config.tls,
+            allows_plaintext=config.allows_plaintext,
+            accepts_tokens=config.accepts_tokens,
+            protocols=("h2", "http/1.1") if config.etcd or config.grpc else (),
+            check=NodeCertificateCheck(),
             etcd_accepts_tls_1_2=config.etcd_settings.tls_min_version == "1.2",
         )
     except CertificateError as error:

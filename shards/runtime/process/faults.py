@@ -41,8 +41,7 @@ class Contained:
     __slots__ = ("_end", "_misuse", "_what", "has_failed")
 
     def __init__(
-        self, what: str, end: Callable[[], object] | None = None, *,
-        misuse: type[Exception] | None = None,
+        self, what: str, end: Callable[[], object] | None = None, *, misuse: type[Exception] | None = None
     ) -> None:
         """``what`` the block does, for the log. ``end`` is called after an error, to clear up. ``misuse``:
         errors for which the other end is to blame. They are only worth a warning."""
@@ -101,7 +100,9 @@ async def keep_running(what: str, job: Callable[..., Awaitable[object]], *argume
 
 
 async def run_contained(
-    what: str, end: Callable[[], object] | None, work: Callable[..., Awaitable[None]],
+    what: str,
+    end: Callable[[], object] | None,
+    work: Callable[..., Awaitable[None]],
     arguments: Sequence[object],
 ) -> None:
     """The body of a task whose failure only calls ``end``."""
@@ -117,8 +118,8 @@ class Faults:
         """When each fault was last logged."""
 
     def note(self, what: str, error: BaseException, *, is_misuse: bool = False) -> None:
-        """Logs a fault with its traceback, unless the same one was just logged. Misuse gets a plain warning.
-        """
+        """Logs a fault with its traceback, unless the same one was just logged. Misuse gets a plain
+        warning."""
         if is_misuse:
             self.log(f"{what} ended: {error!r}", is_misuse=True)
         else:

@@ -41,7 +41,13 @@ class Gathering:
     """Chooses the interval between a node's rounds."""
 
     __slots__ = (
-        "_count_senders", "_interval_s", "_queued", "_queued_s", "_read_at", "_reviewed_at", "_scarce_until",
+        "_count_senders",
+        "_interval_s",
+        "_queued",
+        "_queued_s",
+        "_read_at",
+        "_reviewed_at",
+        "_scarce_until",
     )
 
     def __init__(

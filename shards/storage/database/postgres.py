@@ -104,7 +104,8 @@ class PostgresJournal:
         path = f"'{self._quoted}, pg_temp'"
         self._calls: Final = {
             (number, name): call.format(schema=self._quoted, path=path).encode()
-            for number, calls in _CALLS.items() for name, call in calls.items()
+            for number, calls in _CALLS.items()
+            for name, call in calls.items()
         }
 
     @property
@@ -209,14 +210,20 @@ class PostgresJournal:
         if has_format == _YES:
             return
         try:
-            self._script("".join([
-                "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
-                # This fails if the role may not use the schema. The path would then lead to temporary tables.
-                f"SELECT to_regclass('{self._quoted}.journal');",
-                _source("tables.sql"), _source("schema.sql"),
-                "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
-                f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
-            ]))
+            self._script(
+                "".join(
+                    [
+                        "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
+                        # This fails if the role may not use the schema. The path would then lead to temporary
+                        # tables.
+                        f"SELECT to_regclass('{self._quoted}.journal');",
+                        _source("tables.sql"),
+                        _source("schema.sql"),
+                        "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
+                        f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
+                    ]
+                )
+            )
         except Refused as error:
             raise Refused(
                 f"{error}; to create {self._where}, the role must own the schema, or be allowed to create it"

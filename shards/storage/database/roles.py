@@ -151,7 +151,12 @@ class Roles:
     """One process. Other threads may read its public attributes."""
 
     def __init__(
-        self, journal: Journal, host: Host, settings: RoleSettings, clock: Clock, random: Random,
+        self,
+        journal: Journal,
+        host: Host,
+        settings: RoleSettings,
+        clock: Clock,
+        random: Random,
         seen: Record | None = None,
     ) -> None:
         """``seen``: the newest record that an earlier start with the same cache has seen."""
@@ -200,14 +205,26 @@ class Roles:
         """Reports to the database, and looks at the journal."""
         settings, seen, last, previous = self.settings, self.follower.seen, self.follower.last, self.look
         report = Report(
-            self.id, settings.name, settings.address, self.role, settings.release, level=LEVEL,
-            cluster=bytes(16) if seen is None else seen.cluster, seen=0 if seen is None else seen.seq,
-            applied=0 if last is None else last.seq, ports=settings.ports,
+            self.id,
+            settings.name,
+            settings.address,
+            self.role,
+            settings.release,
+            level=LEVEL,
+            cluster=bytes(16) if seen is None else seen.cluster,
+            seen=0 if seen is None else seen.seq,
+            applied=0 if last is None else last.seq,
+            ports=settings.ports,
         )
-        gone = [] if previous is None else [
-            one.id for one in previous.reports
-            if one.silent_ms > FORGET_MS and one.id != self.id and not is_ahead(one, previous.head)
-        ]
+        gone = (
+            []
+            if previous is None
+            else [
+                one.id
+                for one in previous.reports
+                if one.silent_ms > FORGET_MS and one.id != self.id and not is_ahead(one, previous.head)
+            ]
+        )
         self._look_due_ms = self._clock.monotonic_ms() + LOOK_MS
         look = self.look = await self._journal.look(report, gone)
         self.follower.check_cluster(look.head)

@@ -74,8 +74,8 @@ class ShippingStore:
     # --- Steps --------------------------------------------------------------------------------------
 
     def take(self) -> list[Message]:
-        """Takes the steps so far. A copy begins with a message of its own, so that a replay can begin there.
-        """
+        """Takes the steps so far. A copy begins with a message of its own, so that a replay can begin
+        there."""
         messages: list[Message] = []
         for _ in range(len(self._pending)):
             mark, step = self._pending.popleft()

@@ -27,7 +27,10 @@ _LOGIN: Final = re.compile(r"(\W|%26)password=|[?&;#](user|password)\b")
 _NAME_BYTES: Final = 63
 """The server cuts longer names off, also in its messages."""
 _VARIABLES: Final = {
-    "host": "PGHOST", "hostaddr": "PGHOSTADDR", "port": "PGPORT", "dbname": "PGDATABASE",
+    "host": "PGHOST",
+    "hostaddr": "PGHOSTADDR",
+    "port": "PGPORT",
+    "dbname": "PGDATABASE",
     "service": "PGSERVICE",
 }
 

@@ -22,7 +22,12 @@ class Writer:
     """The one process that appends, from its takeover on."""
 
     def __init__(
-        self, journal: Journal, former: bytes, takeover: Record, timeline: int, kept_bytes: int = KEPT_BYTES,
+        self,
+        journal: Journal,
+        former: bytes,
+        takeover: Record,
+        timeline: int,
+        kept_bytes: int = KEPT_BYTES,
         body_bytes: int = BODY_BYTES,
     ) -> None:
         """``takeover``: its first record, which is committed behind one by ``former``, on ``timeline``."""

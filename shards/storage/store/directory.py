@@ -132,8 +132,12 @@ class StoreDirectory:
             if not (recovers and (path / "unfinished").exists()):  # It has set the previous store aside.
                 _check_unused(path)
             _sync_path(path)
-            fields = {"format": FORMER_VERSION, "id": secrets.token_hex(STORE_ID_BYTES), "node": name,
-                      "database": False}
+            fields = {
+                "format": FORMER_VERSION,
+                "id": secrets.token_hex(STORE_ID_BYTES),
+                "node": name,
+                "database": False,
+            }
             write_small_file(path / "store", fields)
         if fields["format"] not in (FORMER_VERSION, FORMAT_VERSION):
             raise DirectoryRefused(
@@ -152,7 +156,8 @@ class StoreDirectory:
         if fields["node"] != name:
             raise OfAnotherNode(
                 f"{path} is the directory of node {fields['node']!r}, not of {name!r}: "
-                "give each node a directory of its own", fields["node"],
+                "give each node a directory of its own",
+                fields["node"],
             )
         if removed is not None and not (recovers and _is_unconfirmed(removed)):
             keep = ", and keep this one: it may have the last copy of a group" * _is_unconfirmed(removed)
@@ -450,7 +455,8 @@ def further_with_data(path: Path) -> list[Path]:
     """The directories of further processes that have a store or a part of one, unless the cluster has
     confirmed that it has their groups elsewhere."""
     return [
-        one for one in sorted(filter(_is_for_process, path.glob("+*")), key=lambda one: int(one.name))
+        one
+        for one in sorted(filter(_is_for_process, path.glob("+*")), key=lambda one: int(one.name))
         if any(os.path.exists(one / name) for name in ("store", "rocks", "admission"))
         and (not os.path.exists(one / "removed") or may_be_last_copy(one))
     ]

@@ -203,10 +203,13 @@ class RocksStore:
         """Prepares the store for a new engine: checks all logs, finds their ends, and forgets a batch that
         was refused. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
         replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
-        self._refused, self._logs = None, {
-            group: GroupLog(self._log_reader, group, self.damaged, ends)
-            for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items()
-        }
+        self._refused, self._logs = (
+            None,
+            {
+                group: GroupLog(self._log_reader, group, self.damaged, ends)
+                for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items()
+            },
+        )
 
     def rows(self, family: int, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The rows of a column family from the key ``start`` on, without those that name this store and its

@@ -39,7 +39,15 @@ class DiskSpace:
     """The free space of the disk with a node's data. :meth:`has_room` may be called on any thread."""
 
     __slots__ = (
-        "_checked_s", "_directory", "_file", "_left", "_now", "_short_since_s", "free", "gives_up", "keeps",
+        "_checked_s",
+        "_directory",
+        "_file",
+        "_left",
+        "_now",
+        "_short_since_s",
+        "free",
+        "gives_up",
+        "keeps",
         "reserve",
     )
 

@@ -116,8 +116,11 @@ class StoreWriter:
     def prove(self, number: int) -> None:
         """Makes the reads of the rounds up to ``number`` due before their sync."""
         reads = [
-            wait.take_reads() for at, waits in self._waits if at <= number
-            for wait in waits if wait.reads is not None
+            wait.take_reads()
+            for at, waits in self._waits
+            if at <= number
+            for wait in waits
+            if wait.reads is not None
         ]
         if reads:
             self._waits.appendleft((self._synced, reads))

@@ -119,7 +119,10 @@ class SyncThread(SyncRequests):
     __slots__ = ("_failed", "_store", "_thread")
 
     def __init__(
-        self, store: Durable, loop: EventLoop, done: Callable[[int], object],
+        self,
+        store: Durable,
+        loop: EventLoop,
+        done: Callable[[int], object],
         failed: Callable[[Exception], object],
     ) -> None:
         super().__init__(loop, done)

@@ -40,7 +40,8 @@ def wait_for_base(program, base):
     def leaked():
         more = census(program) - base
         return {
-            name: count for name, count in more.items()
+            name: count
+            for name, count in more.items()
             if not (name in SHARED and (count == 1 or name.startswith("pooled")))
             and not (base and name.startswith("pooled"))
         }

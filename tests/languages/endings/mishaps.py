@@ -62,7 +62,8 @@ class Scene:
     def cancel(self):
         return [
             self.client.begin("cancel", future.id, form=calls.form)
-            for calls in self.calls for future in calls.futures.values()
+            for calls in self.calls
+            for future in calls.futures.values()
         ]
 
 

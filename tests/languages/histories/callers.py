@@ -154,7 +154,9 @@ class Caller:
         _, args = self.choose("submit V")
         self.record("submit", args, lambda: self.handle("submit", *args))
         task = self.record(
-            "take", [], lambda: self.handle("take", limit=self.limit(0.3) or 1),
+            "take",
+            [],
+            lambda: self.handle("take", limit=self.limit(0.3) or 1),
             lambda task: {"id": task.id, "token": task.token},
         )
         if task is not FAILED:
@@ -211,6 +213,12 @@ class Caller:
                 raise
         self.losses += 1
         self.episode.note(
-            "invoke", f"lease {self.name} {grant.token}", valid_us, kind=self.kind, name=self.name,
-            op="expire", args=[grant.token], until_us=until_us,
+            "invoke",
+            f"lease {self.name} {grant.token}",
+            valid_us,
+            kind=self.kind,
+            name=self.name,
+            op="expire",
+            args=[grant.token],
+            until_us=until_us,
         )

@@ -67,7 +67,8 @@ class Stage:
         self.running = {}
         watchers = self.begin(
             Watcher(episode, program, type, expected[type])
-            for program in (self.first, self.rival) for type in WATCHED
+            for program in (self.first, self.rival)
+            for type in WATCHED
         )
         firsts, rivals = self.callers(episode, self.first), self.callers(episode, self.rival)
         self.progress("before the fault", firsts + rivals)

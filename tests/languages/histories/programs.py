@@ -82,7 +82,10 @@ def launcher(folder):
 class Program:
     def __init__(self, command, url, quorate, timeout_s=TIMEOUT_S):
         self.process = subprocess.Popen(
-            [*command, str(timeout_s)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            [*command, str(timeout_s)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
             env=environment(QUORATE_URL=url, QUORATE_PROGRAM=str(quorate), QUORATE_PROXY=""),
         )
         self.client = Remote(self, 0)

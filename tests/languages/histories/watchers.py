@@ -12,7 +12,8 @@ from tests.languages.histories.callers import Caller
 from tests.languages.histories.programs import Failed
 
 WATCHED = [
-    type for type in BY_TYPE
+    type
+    for type in BY_TYPE
     if hasattr(getattr(handles_generated, type.title().replace("_", ""), None), "watch")
 ]
 
@@ -33,7 +34,8 @@ def _fields(event):
     fields = {name: getattr(event, name) for name in ("kind", "revision", "key", "value")}
     return {
         name: b64encode(one).decode() if isinstance(one, bytes) else one
-        for name, one in fields.items() if isinstance(one, str | int | bytes)
+        for name, one in fields.items()
+        if isinstance(one, str | int | bytes)
     }
 
 

@@ -76,8 +76,14 @@ async def transactions(client: quorate.Client, users: quorate.Map[User], plain: 
 
 
 async def untyped(
-    m: quorate.Map, value: quorate.Value, queue: quorate.Queue, tree: quorate.Tree, kv: quorate.Kv,
-    jobs: quorate.WorkQueue, stock: dict[str, int], names: dict[Job, str],
+    m: quorate.Map,
+    value: quorate.Value,
+    queue: quorate.Queue,
+    tree: quorate.Tree,
+    kv: quorate.Kv,
+    jobs: quorate.WorkQueue,
+    stock: dict[str, int],
+    names: dict[Job, str],
 ) -> None:
     assert_type(await m.get("a"), Any)
     assert_type(await m.pop("a", 0), Any)

@@ -191,8 +191,12 @@ async def test_what_root_saves_belongs_to_the_owner_of_the_directory(tmp_path: P
 
 
 def write_backup(
-    path: Path, chunks: Path | None = None, groups: tuple[int, ...] = (0, 1), value: bytes = b"value",
-    cluster: bytes = b"63", time: float = 1.5,
+    path: Path,
+    chunks: Path | None = None,
+    groups: tuple[int, ...] = (0, 1),
+    value: bytes = b"value",
+    cluster: bytes = b"63",
+    time: float = 1.5,
 ) -> None:
     """A small backup whose group 1 has all slots."""
     with path.open("wb") as file:

@@ -110,7 +110,5 @@ def test_the_containers_have_no_rights_that_they_do_not_need(setting: str) -> No
 
 def test_hadolint_finds_nothing_to_improve_in_the_container_file() -> None:
     hadolint = Path(sys.executable).with_name("hadolint")
-    done = subprocess.run(
-        [hadolint, FOLDER / "Containerfile"], capture_output=True, text=True, check=False
-    )
+    done = subprocess.run([hadolint, FOLDER / "Containerfile"], capture_output=True, text=True, check=False)
     assert done.stdout + done.stderr == ""

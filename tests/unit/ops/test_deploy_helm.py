@@ -42,22 +42,34 @@ SETS: dict[str, Object] = {
     "plaintext": {"allowPlaintext": True},
     "secured": SECURED,
     "issued": {
-        "tls": {"issuer": {"name": "ca", "kind": "ClusterIssuer"}}, "serviceMonitor": {"enabled": True},
+        "tls": {"issuer": {"name": "ca", "kind": "ClusterIssuer"}},
+        "serviceMonitor": {"enabled": True},
     },
     "restored": {**SECURED, "replicas": 1, "restore": {"claimName": "old-backup"}},
     "full": {
-        **SECURED, "replicas": 5, "allowPlaintext": True,
+        **SECURED,
+        "replicas": 5,
+        "allowPlaintext": True,
         "settings": {"groups": 64, "machine": ["shop.auctions"], "processes": 3},
         "backup": {"schedule": "0 3 * * *", "keep": 30, "className": "slow"},
-        "storage": {"size": "100Gi", "className": "fast"}, "imagePullSecrets": [{"name": "registry"}],
-        "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "db", "operator": "Exists"}],
+        "storage": {"size": "100Gi", "className": "fast"},
+        "imagePullSecrets": [{"name": "registry"}],
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "db", "operator": "Exists"}],
         "networkPolicy": {"clients": [{"namespaceSelector": {}}]},
     },
     "database": ON_DATABASE,
     "full database": {
-        "allowPlaintext": True, "replicas": 1, "settings": {"groups": 4}, "backup": {"schedule": "@daily"},
+        "allowPlaintext": True,
+        "replicas": 1,
+        "settings": {"groups": 4},
+        "backup": {"schedule": "@daily"},
         "database": {
-            "secretName": "1", "key": "uri", "schema": "2026", "failover": "lossless", "takeover": "1500ms",
+            "secretName": "1",
+            "key": "uri",
+            "schema": "2026",
+            "failover": "lossless",
+            "takeover": "1500ms",
             "ca": {"secretName": "db-ca", "key": "bundle.pem"},
         },
     },
@@ -65,7 +77,8 @@ SETS: dict[str, Object] = {
 OF_BOTH = [name for name in SETS if name != "issued"]
 """Those that the controller offers, too."""
 MISFITS: dict[str, Object] = {
-    "storage": {"storage": {"size": "100Gi"}}, "stopSeconds": {"stopSeconds": 60},
+    "storage": {"storage": {"size": "100Gi"}},
+    "stopSeconds": {"stopSeconds": 60},
     "restore": {"replicas": 1, "restore": {"claimName": "old-backup"}},
     "settings.replicas": {"settings": {"replicas": 3}},
     "settings.leaders": {"settings": {"leaders": "spread"}},
@@ -76,8 +89,11 @@ MISFITS: dict[str, Object] = {
 def helm(*arguments: str, values: Object, chart: str = "quorate") -> subprocess.CompletedProcess[str]:
     action, *rest = arguments
     return subprocess.run(
-        ["helm", action, *rest, str(CHARTS / chart), "--values", "-"], input=json.dumps(values),
-        capture_output=True, text=True, check=False,
+        ["helm", action, *rest, str(CHARTS / chart), "--values", "-"],
+        input=json.dumps(values),
+        capture_output=True,
+        text=True,
+        check=False,
     )
 
 
@@ -229,7 +245,9 @@ def test_the_metrics_of_each_process_in_a_pod_are_read() -> None:
     [nodes] = [one["spec"] for one in objects if one["metadata"]["name"] == "shop-nodes"]
     ports = {one["name"]: one["port"] for one in nodes["ports"]}
     assert [(ports[one["port"]], one["scheme"]) for one in monitor["endpoints"]] == [
-        (7600, "https"), (7601, "https"), (7602, "https")
+        (7600, "https"),
+        (7601, "https"),
+        (7602, "https"),
     ]
 
 
@@ -263,8 +281,27 @@ def structural(schema: Object, path: str = "") -> Iterator[str]:
 
 
 RESERVED = {
-    "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in", "let",
-    "loop", "namespace", "null", "package", "return", "true", "var", "void", "while",
+    "as",
+    "break",
+    "const",
+    "continue",
+    "else",
+    "false",
+    "for",
+    "function",
+    "if",
+    "import",
+    "in",
+    "let",
+    "loop",
+    "namespace",
+    "null",
+    "package",
+    "return",
+    "true",
+    "var",
+    "void",
+    "while",
 }
 """Words of the language of validation rules. A field of this name has underscores around it."""
 

@@ -94,9 +94,23 @@ def test_a_node_needs_no_sockets_and_no_memory_that_the_unit_denies(tmp_path: Pa
     port = free_port(1)
     node = ("serve", "--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}")
     with subprocess.Popen(
-        [sys.executable, "-P", "-c", CONFINED, " ".join(map(str, permitted)), *node,
-         "--admin", f"127.0.0.1:{port + 1}", "--log-level", "error", "--groups", "1"],
-        stdout=subprocess.PIPE, text=True, env=environment(),
+        [
+            sys.executable,
+            "-P",
+            "-c",
+            CONFINED,
+            " ".join(map(str, permitted)),
+            *node,
+            "--admin",
+            f"127.0.0.1:{port + 1}",
+            "--log-level",
+            "error",
+            "--groups",
+            "1",
+        ],
+        stdout=subprocess.PIPE,
+        text=True,
+        env=environment(),
     ) as process:
         assert process.stdout is not None
         try:

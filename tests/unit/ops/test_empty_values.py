@@ -18,7 +18,14 @@ from quorate.router.addresses import parse_url
 from quorate.router.tls.certificates import CertificateError, Tls, with_environment
 
 NARROWING = (
-    "--prefix", "--type", "--name", "--url", "--context", "--token-file", "--tls-ca", "--tls-cert",
+    "--prefix",
+    "--type",
+    "--name",
+    "--url",
+    "--context",
+    "--token-file",
+    "--tls-ca",
+    "--tls-cert",
     "--tls-key",
 )
 """Options that narrow what a command is about, or tell who connects to whom."""
@@ -70,7 +77,9 @@ def test_a_listing_takes_no_empty_prefix(capsys: pytest.CaptureFixture[str]) -> 
 @pytest.mark.parametrize(
     "words",
     [
-        ("save", ""), ("verify", ""), ("restore", "", "data", "--name", "n1"),
+        ("save", ""),
+        ("verify", ""),
+        ("restore", "", "data", "--name", "n1"),
         ("restore", "backups", "", "--name", "n1"),
     ],
 )

@@ -63,10 +63,16 @@ def test_a_mistake_names_the_flag(given: dict[str, Any], said: str) -> None:
 
 
 def test_each_process_of_a_host_advertises_the_next_port() -> None:
-    first = settings(Options(
-        name="n1", data="d", listen="127.0.0.1:1", peer="127.0.0.1:11", etcd="127.0.0.1:21/shop",
-        etcd_advertise="outer:31/shop",
-    ))
+    first = settings(
+        Options(
+            name="n1",
+            data="d",
+            listen="127.0.0.1:1",
+            peer="127.0.0.1:11",
+            etcd="127.0.0.1:21/shop",
+            etcd_advertise="outer:31/shop",
+        )
+    )
     assert settings_of(first, 2, 2).node.etcd_settings.advertise == ((("outer", 32), "shop"),)
 
 

@@ -18,10 +18,18 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node, rev
 @pytest.mark.parametrize(
     ("given", "named"),
     [
-        ("n1", "n1"), ("N1.Example.com.", "n1.example.com"), ("n1.example.com:7400", "n1.example.com"),
-        ("127.0.0.2:7400", "127.0.0.2"), ("::1", "::1"), ("[::1]", "::1"), ("[fd00::1]:7400", "fd00::1"),
-        ("::ffff:10.0.0.1", "10.0.0.1"), ("fe80::1%eth0", "fe80::1"), ("*.shop.svc", "*.shop.svc"),
-        ("münchen.example", "xn--mnchen-3ya.example"), ("my_host-1", "my_host-1"),
+        ("n1", "n1"),
+        ("N1.Example.com.", "n1.example.com"),
+        ("n1.example.com:7400", "n1.example.com"),
+        ("127.0.0.2:7400", "127.0.0.2"),
+        ("::1", "::1"),
+        ("[::1]", "::1"),
+        ("[fd00::1]:7400", "fd00::1"),
+        ("::ffff:10.0.0.1", "10.0.0.1"),
+        ("fe80::1%eth0", "fe80::1"),
+        ("*.shop.svc", "*.shop.svc"),
+        ("münchen.example", "xn--mnchen-3ya.example"),
+        ("my_host-1", "my_host-1"),
     ],
 )
 def test_a_host_may_come_as_programs_dial_it(tmp_path: Path, given: str, named: str) -> None:
@@ -31,9 +39,28 @@ def test_a_host_may_come_as_programs_dial_it(tmp_path: Path, given: str, named: 
 
 @pytest.mark.parametrize(
     "given",
-    ["", " ", "http://n1", "quorates://n1:7400", "n1 n2", "10.0.0.1 n2", "10.0.0.1\tn2", "n1,n2", "n1/",
-     "n1:", "n1:port", "10.0.0.256", "n1..example", "-n1", "n1-", "fd00::1::2", "*", "a.*.b", "0.0.0.0",
-     "[::]:7400"],
+    [
+        "",
+        " ",
+        "http://n1",
+        "quorates://n1:7400",
+        "n1 n2",
+        "10.0.0.1 n2",
+        "10.0.0.1\tn2",
+        "n1,n2",
+        "n1/",
+        "n1:",
+        "n1:port",
+        "10.0.0.256",
+        "n1..example",
+        "-n1",
+        "n1-",
+        "fd00::1::2",
+        "*",
+        "a.*.b",
+        "0.0.0.0",
+        "[::]:7400",
+    ],
 )
 def test_no_certificate_is_made_for_what_is_no_host(tmp_path: Path, given: str) -> None:
     create_ca(tmp_path, 1)

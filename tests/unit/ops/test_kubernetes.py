@@ -169,8 +169,12 @@ async def test_a_connection_ends_when_the_servers_machine_has_vanished(api: Fake
         assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         idle_s, interval_s, probes, unanswered_ms = (
             stream.getsockopt(socket.IPPROTO_TCP, option)
-            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT,
-                           socket.TCP_USER_TIMEOUT)
+            for option in (
+                socket.TCP_KEEPIDLE,
+                socket.TCP_KEEPINTVL,
+                socket.TCP_KEEPCNT,
+                socket.TCP_USER_TIMEOUT,
+            )
         )
         assert isinstance(idle_s, int) and isinstance(interval_s, int) and isinstance(probes, int)
         assert idle_s + interval_s * probes <= 40
@@ -188,8 +192,10 @@ def issue_without_extensions(folder: Path) -> ssl.SSLContext:
     for name, key, subject, extension in zip(("ca", "server"), keys, subjects, extensions, strict=True):
         certificate = (
             x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())
-            .not_valid_before(now - timedelta(hours=1)).not_valid_after(now + timedelta(hours=1))
-            .add_extension(extension, critical=name == "ca").sign(keys[0], hashes.SHA256())
+            .not_valid_before(now - timedelta(hours=1))
+            .not_valid_after(now + timedelta(hours=1))
+            .add_extension(extension, critical=name == "ca")
+            .sign(keys[0], hashes.SHA256())
         )
         (folder / f"{name}.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
         key_text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -226,7 +232,7 @@ def test_the_servers_address_is_checked(url: str) -> None:
 
 
 async def test_a_watch_misses_nothing_while_streams_end_and_versions_are_forgotten(
-    api: FakeKubernetes
+    api: FakeKubernetes,
 ) -> None:
     config_map(api, "old", "1")
     seen: list[str] = []
@@ -422,7 +428,10 @@ def seen(
 ) -> Seen:
     cluster = {
         "nodes": [{"name": f"q-{at}", "connected": at != down} for at in range(nodes or replicas)],
-        "paused": False, "changing_groups": 0, "balancing": False, **more,
+        "paused": False,
+        "changing_groups": 0,
+        "balancing": False,
+        **more,
     }
     running = replicas if pods is None else pods
     return Seen("q", replicas, running, running - (0 <= down < running), cluster)
@@ -466,7 +475,8 @@ async def test_a_pod_asks_again_while_the_api_server_starts(
 ) -> None:
     monkeypatch.setattr(leaving, "PAUSE_S", 0.01)
     refusals = [
-        Refused(403, "Forbidden", "no rights are known yet"), Refused(500, "", "etcdserver: leader changed"),
+        Refused(403, "Forbidden", "no rights are known yet"),
+        Refused(500, "", "etcdserver: leader changed"),
         Refused(429, "TooManyRequests", "storage is (re)initializing"),
     ]
 
@@ -562,10 +572,27 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
     (tmp_path / "q.toml").write_text('listen = "127.0.0.1:7400"\npeer = "127.0.0.1:7500"\n')
     with refusing() as address:
         pod = subprocess.Popen(
-            [sys.executable, "-P", "-c", _AS_FIRST, "kubernetes", "node", "--hosts", "{pod}", "--pod", "q-0",
-             "--config", str(tmp_path / "q.toml"), "--data", str(tmp_path / "data"),
-             "--server", f"http://{address}"],
-            stderr=subprocess.PIPE, text=True, env=environment(),
+            [
+                sys.executable,
+                "-P",
+                "-c",
+                _AS_FIRST,
+                "kubernetes",
+                "node",
+                "--hosts",
+                "{pod}",
+                "--pod",
+                "q-0",
+                "--config",
+                str(tmp_path / "q.toml"),
+                "--data",
+                str(tmp_path / "data"),
+                "--server",
+                f"http://{address}",
+            ],
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(),
         )
         with pod:
             assert pod.stderr is not None
@@ -578,8 +605,12 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
 
 @pytest.mark.parametrize(
     ("ipv4", "ipv6", "listen"),
-    [("10.0.0.1", "fd00::1", "0.0.0.0:7400"), ("127.0.0.1", "127.0.0.1", "0.0.0.0:7400"),
-     ("127.0.0.1", "fd00::1", "[::]:7400"), (None, "fd00::1", "[::]:7400")],
+    [
+        ("10.0.0.1", "fd00::1", "0.0.0.0:7400"),
+        ("127.0.0.1", "127.0.0.1", "0.0.0.0:7400"),
+        ("127.0.0.1", "fd00::1", "[::]:7400"),
+        (None, "fd00::1", "[::]:7400"),
+    ],
 )
 def test_a_pod_listens_where_others_reach_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ipv4: str | None, ipv6: str, listen: str

@@ -39,7 +39,11 @@ def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 def test_a_transaction_is_written_in_words(run: Ran) -> None:
     revision = run("put", "mode", "green")[1].strip()
     steps = (
-        f"if mode revision = {revision}", 'put mode {"color": "dark blue"}', "put m2 1", "else", "get m*",
+        f"if mode revision = {revision}",
+        'put mode {"color": "dark blue"}',
+        "put m2 1",
+        "else",
+        "get m*",
         "get nothing",
     )
     assert run("transact", *steps) == (0, "", "")

@@ -36,7 +36,11 @@ NOT_IN_REPLICA = {
 }
 """Options that ``ReplicaConfig`` lacks on purpose, and why."""
 NAMED_OTHERWISE = {
-    "label": "labels", "machine": "machines", "tls_cert": "tls", "tls_key": "tls", "tls_ca": "tls",
+    "label": "labels",
+    "machine": "machines",
+    "tls_cert": "tls",
+    "tls_key": "tls",
+    "tls_ca": "tls",
 }
 
 
@@ -88,7 +92,8 @@ def test_help_and_manual_state_the_default_that_the_node_has(name: str) -> None:
 def test_the_manual_has_a_row_for_each_flag() -> None:
     missing = [
         f"| `{flag}` | {HELPS.get(one.field)} | {stated_default(one.field) or 'DEFAULT'} |"
-        for flag, one in SERVE.options.items() if flag not in rows()
+        for flag, one in SERVE.options.items()
+        if flag not in rows()
     ]
     assert not missing, "\n".join([f"add to the table in docs/{PAGE.name}:", *missing])
     assert not rows().keys() - SERVE.options.keys(), f"remove these rows from docs/{PAGE.name}"

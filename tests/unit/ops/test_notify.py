@@ -97,7 +97,11 @@ async def test_the_watchdog_hears_of_a_busy_loop_but_not_of_one_that_hangs(
     ],
 )
 def test_systemd_starts_a_node_again_that_failed_but_not_one_that_was_removed(
-    owner: str, code: int, message: str, manager: tuple[socket.socket, str], tmp_path: Path,
+    owner: str,
+    code: int,
+    message: str,
+    manager: tuple[socket.socket, str],
+    tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     listening, name = manager

@@ -93,7 +93,8 @@ def test_bench_run_rejects_bad_options_before_it_starts_anything(
 def test_bench_run_names_the_missing_package(run: Ran, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bench_run, "find_spec", lambda name: None)
     assert run() == (
-        1, "",
+        1,
+        "",
         "quorate: quorate bench run needs the package hdrhistogram; install the extra quorate[bench]\n",
     )
 
@@ -175,7 +176,8 @@ def test_a_missing_system_is_reported_and_left_out(
     assert err.startswith("quorate: quorate is left out: it is not installed: make it\n")
     found = read(Path("r.json"))
     assert [(one.name, one.missing) for one in found.subjects] == [
-        ("quorate", "it is not installed: make it"), ("quorate-one", None),
+        ("quorate", "it is not installed: make it"),
+        ("quorate-one", None),
     ]
     assert {one.subject for one in found.measurements} == {"quorate-one"}
     code, _, err = run("--subjects", "quorate")
@@ -187,9 +189,7 @@ def _lacks(name: str) -> str | None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_an_interrupted_run_keeps_its_results(
-    run: Ran, pretended: list[Any], number: signal.Signals
-) -> None:
+def test_an_interrupted_run_keeps_its_results(run: Ran, pretended: list[Any], number: signal.Signals) -> None:
     before = signal.getsignal(signal.SIGTERM)
     pretended += [lambda: os.kill(os.getpid(), number), lambda: None]
     # Ignored where the tests are a job in the background, which a shell's interrupt is not meant for.

@@ -37,8 +37,16 @@ class Cluster:
         self.done: list[tuple[Any, ...]] = []
         self.replicas = replicas
         self.nodes = [
-            {"node": at, "name": f"n{at}", "state": "active", "connected": True, "replicas": 4,
-             "client": f"127.0.0.1:{7400 + at}", "peer": f"127.0.0.1:{7500 + at}", "labels": {}}
+            {
+                "node": at,
+                "name": f"n{at}",
+                "state": "active",
+                "connected": True,
+                "replicas": 4,
+                "client": f"127.0.0.1:{7400 + at}",
+                "peer": f"127.0.0.1:{7500 + at}",
+                "labels": {},
+            }
             for at in range(1, nodes + 1)
         ]
 
@@ -53,8 +61,13 @@ class Cluster:
                 self.nodes = [node for node in self.nodes if node["node"] != arguments[0]]
             return {}
         return {
-            "nodes": list(self.nodes), "replicas": self.replicas, "level": self.level, "slots_left": 0,
-            "moves": [], "evening_out_slots": False, "emptied_groups": [],
+            "nodes": list(self.nodes),
+            "replicas": self.replicas,
+            "level": self.level,
+            "slots_left": 0,
+            "moves": [],
+            "evening_out_slots": False,
+            "emptied_groups": [],
         }
 
 
@@ -120,8 +133,11 @@ async def test_a_report_is_kept_if_no_election_ends_before_the_time_limit(
     ],
 )
 async def test_a_command_that_ends_early_says_that_the_change_goes_on(
-    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str], error: BaseException,
-    code: int | None, text: str,
+    enter: Callable[[Cluster], None],
+    capsys: pytest.CaptureFixture[str],
+    error: BaseException,
+    code: int | None,
+    text: str,
 ) -> None:
     cluster = Cluster(5)
     cluster.failures = [None, None, error]
@@ -231,7 +247,8 @@ async def test_the_command_for_another_node_is_accepted_by_serve_and_names_free_
 
 
 async def test_adding_a_node_waits_until_a_restored_one_has_told_its_addresses(
-    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str],
+    enter: Callable[[Cluster], None],
+    capsys: pytest.CaptureFixture[str],
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     cluster = Cluster(1)

@@ -110,18 +110,14 @@ def test_the_page_shows_the_violation_and_needs_nothing_else(run: Ran, tmp_path:
     assert "prefers-color-scheme: dark" in text
 
 
-def test_an_unwritable_page_is_reported_before_the_check(
-    run: Ran, tmp_path: Path
-) -> None:
+def test_an_unwritable_page_is_reported_before_the_check(run: Ran, tmp_path: Path) -> None:
     code, out, err = run(saved(tmp_path, stale()), "--html", str(tmp_path / "none" / "page.html"))
     assert (code, out) == (2, "")
     assert err.startswith("quorate: the page cannot be written: ")
     assert err.count("\n") == 1
 
 
-def test_the_verdict_is_printed_even_if_writing_the_page_fails(
-    run: Ran, tmp_path: Path
-) -> None:
+def test_the_verdict_is_printed_even_if_writing_the_page_fails(run: Ran, tmp_path: Path) -> None:
     code, out, err = run(saved(tmp_path, stale()), "--html", "/dev/full")
     assert code == 1
     assert "violation: 4 calls" in out

@@ -18,8 +18,17 @@ from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 
 GOOD = Measurements(
-    syncs_ms=[0.5] * 99 + [3.0], pause_ms=2, processors=4, steps=30, drift=1e-5, clock_us=0.05, files=1 << 20,
-    memory=4 << 30, space=100 << 30, filesystem="ext4", python_build="optimized",
+    syncs_ms=[0.5] * 99 + [3.0],
+    pause_ms=2,
+    processors=4,
+    steps=30,
+    drift=1e-5,
+    clock_us=0.05,
+    files=1 << 20,
+    memory=4 << 30,
+    space=100 << 30,
+    filesystem="ext4",
+    python_build="optimized",
 )
 
 

@@ -40,8 +40,12 @@ sys.exit(run_behind_front(hold, held="the lock x", grace_s=0.2))
 def start(*command: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
     """Starts a front and a holder without a lock or a terminal."""
     return subprocess.Popen(
-        [*before, sys.executable, "-c", HOLDER, *command], env=environment(), start_new_session=True,
-        text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        [*before, sys.executable, "-c", HOLDER, *command],
+        env=environment(),
+        start_new_session=True,
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
     )
 
 
@@ -129,7 +133,10 @@ def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
     script = "while sleep 0.05; do echo on; done"
     process = subprocess.Popen(
         ["setsid", "--ctty", sys.executable, "-c", HOLDER, "sh", "-c", script],
-        stdin=screen, stdout=screen, stderr=screen, env=environment(),
+        stdin=screen,
+        stdout=screen,
+        stderr=screen,
+        env=environment(),
     )
     os.close(screen)
     shown = b""

@@ -71,10 +71,15 @@ def run(client: FakeClient, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 @pytest.fixture
 def commands() -> Commands[Box]:
     commands = Commands(Box)
+
     @commands.change
     async def put(
-        box: Box, key: KeyArgument, /, *values: ValueArgument,
-        unless: Annotated[ValueArgument, Rule] = ABSENT, first: Annotated[Flag, Rule] = False,
+        box: Box,
+        key: KeyArgument,
+        /,
+        *values: ValueArgument,
+        unless: Annotated[ValueArgument, Rule] = ABSENT,
+        first: Annotated[Flag, Rule] = False,
     ) -> Answer:
         """Put it.
 

@@ -259,7 +259,11 @@ def test_the_machines_own_address_is_one_that_it_can_listen_at() -> None:
         pytest.skip("needs the right to make a network namespace")
     done = subprocess.run(
         [*ISOLATED, sys.executable, "-P", "-c", LISTENS_AT_ITS_OWN],
-        env=environment(), stdout=subprocess.PIPE, text=True, timeout=GUARD_S, check=True,
+        env=environment(),
+        stdout=subprocess.PIPE,
+        text=True,
+        timeout=GUARD_S,
+        check=True,
     )
     assert done.stdout.split() == ["127.0.0.1", "127.0.0.1", "127.0.0.1", "fd00::7"]
 

@@ -39,7 +39,8 @@ def test_contexts_are_added_listed_used_and_removed(capsys: pytest.CaptureFixtur
     capsys.readouterr()
     run(["context", "ls", "-w", "json"])
     assert [(one["name"], one["current"]) for one in json.loads(capsys.readouterr().out)] == [
-        ("production", False), ("Test", True),
+        ("production", False),
+        ("Test", True),
     ]
     assert read_contexts().get("production").tls_ca == "/ca.pem"
     assert run(["context", "remove", "TEST"]) == 0

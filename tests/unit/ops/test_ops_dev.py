@@ -25,9 +25,7 @@ def test_a_program_on_the_path_needs_its_name_only(tmp_path: Path, monkeypatch: 
     assert typed_program() == "quorate"
 
 
-def test_a_program_off_the_path_needs_its_full_path(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_program_off_the_path_needs_its_full_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = installed(tmp_path, monkeypatch, path=Path("/usr/bin"))
     assert typed_program() == program
 
@@ -56,8 +54,12 @@ def test_a_module_is_run_by_its_interpreter(monkeypatch: pytest.MonkeyPatch) -> 
 @pytest.mark.parametrize(
     ("port", "etcd", "needed", "other"),
     [
-        (7400, 7398, 7400, 2379), (7400, 7402, 7402, 2379), (7400, 7497, 7499, 2379),
-        (7400, 7502, 7502, 2379), (2379, 2379, 2379, 2482), (2280, 2379, 2379, 2383),
+        (7400, 7398, 7400, 2379),
+        (7400, 7402, 7402, 2379),
+        (7400, 7497, 7499, 2379),
+        (7400, 7502, 7502, 2379),
+        (2379, 2379, 2379, 2482),
+        (2280, 2379, 2379, 2383),
     ],
 )
 def test_ports_for_etcd_that_the_cluster_needs_itself_are_refused_with_others(

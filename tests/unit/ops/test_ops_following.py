@@ -35,7 +35,9 @@ async def numbers(up_to: int) -> AsyncGenerator[Row, None]:
 @pytest.mark.parametrize(
     ("format", "out"),
     [
-        ("table", "n is 0\nn is 1\n"), ("simple", "0\n1\n"), ("jsonl", '{"n": 0}\n{"n": 1}\n'),
+        ("table", "n is 0\nn is 1\n"),
+        ("simple", "0\n1\n"),
+        ("jsonl", '{"n": 0}\n{"n": 1}\n'),
         ("json", '[\n  {"n": 0},\n  {"n": 1}\n]\n'),
     ],
 )
@@ -73,7 +75,12 @@ async def test_a_signal_stops_a_watch_cleanly(number: signal.Signals, code: int)
 
 def group(number: int, role: str, *, term: int = 1, commit: int = 10, applied: int = 10) -> dict[str, Any]:
     return {
-        "group": number, "role": role, "term": term, "commit": commit, "applied": applied, "sessions": 2,
+        "group": number,
+        "role": role,
+        "term": term,
+        "commit": commit,
+        "applied": applied,
+        "sessions": 2,
         "slots": 64,
     }
 
@@ -117,7 +124,8 @@ def test_a_page_fits_into_the_terminal_and_begins_with_what_matters(width: int, 
     shown = {
         **frame(NODES, statuses, None, 0),
         "health": [{"weight": "warning", "text": f"Trouble {at}.", "more": "Do " * 50} for at in range(9)],
-        "waiting": [{**lock, "holders": [client], "waiting": [client] * 5}] * 9, "slow": [],
+        "waiting": [{**lock, "holders": [client], "waiting": [client] * 5}] * 9,
+        "slow": [],
     }
     console = Console(file=StringIO(), width=width, height=height, highlight=False)
     with console.capture() as capture:

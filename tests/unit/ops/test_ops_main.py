@@ -117,10 +117,19 @@ def test_a_key_or_value_that_is_too_large_is_a_usage_error(capsys: pytest.Captur
 @pytest.mark.parametrize(
     ("error", "code"),
     [
-        (Failure("no", 1), 1), (UsageError("no"), 2), (TypeMismatch("no"), 1), (Unavailable("no"), 5),
-        (Overloaded("no"), 5), (OutcomeUnknown("no"), 6), (SessionLost("no"), 6), (TooLarge("no"), 2),
-        (trio.TooSlowError(), 6), (PermissionDenied("no"), 7), (KeyboardInterrupt(), 130),
-        (ZeroDivisionError("no"), 1), (OSError(98, "Address in use"), 1),
+        (Failure("no", 1), 1),
+        (UsageError("no"), 2),
+        (TypeMismatch("no"), 1),
+        (Unavailable("no"), 5),
+        (Overloaded("no"), 5),
+        (OutcomeUnknown("no"), 6),
+        (SessionLost("no"), 6),
+        (TooLarge("no"), 2),
+        (trio.TooSlowError(), 6),
+        (PermissionDenied("no"), 7),
+        (KeyboardInterrupt(), 130),
+        (ZeroDivisionError("no"), 1),
+        (OSError(98, "Address in use"), 1),
     ],
 )
 def test_each_error_has_its_code_even_inside_groups(error: BaseException, code: int) -> None:

@@ -52,9 +52,7 @@ async def test_simple_is_columns_between_tabs(capsys: pytest.CaptureFixture[str]
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1"])
-def test_characters_missing_in_the_locale_are_escaped(
-    monkeypatch: pytest.MonkeyPatch, encoding: str
-) -> None:
+def test_characters_missing_in_the_locale_are_escaped(monkeypatch: pytest.MonkeyPatch, encoding: str) -> None:
     written = BytesIO()
     monkeypatch.setattr("sys.stdout", TextIOWrapper(written, encoding=encoding, write_through=True))
     escape_unencodable()
@@ -101,14 +99,18 @@ def test_a_cell_that_is_too_wide_for_the_terminal_is_folded() -> None:
     table = TextTable(("key", "value"), lines.append, room=20)
     table.add([("a", "x" * 30), ("b", "あ" * 8)])
     assert lines == [
-        "key   value\n", "─" * 20 + "\n",
-        "a     " + "x" * 14 + "\n", "      " + "x" * 14 + "\n", "      xx\n",
-        "b     " + "あ" * 7 + "\n", "      あ\n",
+        "key   value\n",
+        "─" * 20 + "\n",
+        "a     " + "x" * 14 + "\n",
+        "      " + "x" * 14 + "\n",
+        "      xx\n",
+        "b     " + "あ" * 7 + "\n",
+        "      あ\n",
     ]
 
 
 async def test_undecodable_rows_are_reported_and_the_others_printed(
-    capsys: pytest.CaptureFixture[str]
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     lost = Unreadable("the value", b"\xff", "it is no CBOR")
     rows = [{"key": "a", "value": 1}, {"key": "b", "value": lost}, {"key": "c", "value": 3}]
@@ -122,9 +124,7 @@ async def test_undecodable_rows_are_reported_and_the_others_printed(
         show(lost)
 
 
-def test_a_table_without_a_terminal_is_not_folded(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_a_table_without_a_terminal_is_not_folded(capsys: pytest.CaptureFixture[str]) -> None:
     write_rows("table", ("key", "value"), ROWS)
     out = capsys.readouterr().out
     assert "x" * 200 in out
@@ -138,9 +138,7 @@ def test_an_empty_table_still_has_its_header(capsys: pytest.CaptureFixture[str])
 
 
 @pytest.mark.parametrize("format", FORMATS)
-def test_an_answer_is_its_plain_line_or_all_of_it(
-    capsys: pytest.CaptureFixture[str], format: Format
-) -> None:
+def test_an_answer_is_its_plain_line_or_all_of_it(capsys: pytest.CaptureFixture[str], format: Format) -> None:
     write_answer(format, {"value": 3}, "3")
     out = capsys.readouterr().out
     assert out == "3\n" if format in ("table", "simple") else json.loads(out) == {"value": 3}

@@ -28,9 +28,15 @@ def pipe(monkeypatch: pytest.MonkeyPatch, data: bytes) -> None:
 @pytest.mark.parametrize(
     ("data", "value"),
     [
-        (b'{"b": 1, "a": [2]}\n', {"b": 1, "a": [2]}), (b"caf\xc3\xa9\n", "café"), (b"a\nb\n\n", "a\nb\n"),
-        (b"a\r\nb\r\n", "a\r\nb"), (b"\xef\xbb\xbf[1]\r\n", [1]), ("é\n".encode("utf-16"), "é"),
-        (b"\xfe\xff\x007", 7), (b"\n", ""), (b"x" * 300_000, "x" * 300_000),
+        (b'{"b": 1, "a": [2]}\n', {"b": 1, "a": [2]}),
+        (b"caf\xc3\xa9\n", "café"),
+        (b"a\nb\n\n", "a\nb\n"),
+        (b"a\r\nb\r\n", "a\r\nb"),
+        (b"\xef\xbb\xbf[1]\r\n", [1]),
+        ("é\n".encode("utf-16"), "é"),
+        (b"\xfe\xff\x007", 7),
+        (b"\n", ""),
+        (b"x" * 300_000, "x" * 300_000),
     ],
 )
 def test_a_value_comes_from_a_file_or_a_pipe_as_people_save_it(
@@ -52,8 +58,10 @@ def test_the_output_of_get_can_be_stored_again(monkeypatch: pytest.MonkeyPatch, 
 @pytest.mark.parametrize(
     ("name", "data", "warning"),
     [
-        ("a.json", "{\n 'a': 1}", "line 2"), ("a.txt", '{"a": 1,}\n', "a.txt is not valid JSON"),
-        ("a.txt", "[x", "line 1"), ("a.txt", "a: 1", ""),
+        ("a.json", "{\n 'a': 1}", "line 2"),
+        ("a.txt", '{"a": 1,}\n', "a.txt is not valid JSON"),
+        ("a.txt", "[x", "line 1"),
+        ("a.txt", "a: 1", ""),
         ("a.json", '{\n"a": NaN}', "a.json is not valid JSON (NaN is not JSON) and"),
         ("a.json", "-Infinity", "(-Infinity is not JSON)"),
     ],
@@ -71,9 +79,16 @@ def test_a_file_with_broken_json_causes_a_warning(
 @pytest.mark.parametrize(
     ("text", "warns"),
     [
-        ("NaN", True), ('{"a": NaN}', True), ('// port\n{"a": 1}', True), ('/* port */ {"a": 1}', True),
-        ('# port\n{"a": 1}', True), ('```json\n{"a": 1}\n```', True), ("# Title\n[link](a)", False),
-        ("```\nls\n```", False), ("NaN is text", False), ("/**/ " * 10_000, False),
+        ("NaN", True),
+        ('{"a": NaN}', True),
+        ('// port\n{"a": 1}', True),
+        ('/* port */ {"a": 1}', True),
+        ('# port\n{"a": 1}', True),
+        ('```json\n{"a": 1}\n```', True),
+        ("# Title\n[link](a)", False),
+        ("```\nls\n```", False),
+        ("NaN is text", False),
+        ("/**/ " * 10_000, False),
     ],
 )
 def test_almost_json_causes_the_same_warning_from_a_file_and_from_a_pipe(
@@ -99,8 +114,11 @@ def test_a_file_is_text_or_bytes_when_asked_for(here: Path) -> None:
 @pytest.mark.parametrize(
     ("data", "words"),
     [
-        (b"", "a.txt is empty; to store empty text, type ''"), (b"caf\xe9", "byte 3 is not UTF-8"),
-        (b"\x89PNG", "--value-as bytes"), (b"a\0b\0", "zero bytes"), (b"x" * (READ_MAX + 1), "1,048,576"),
+        (b"", "a.txt is empty; to store empty text, type ''"),
+        (b"caf\xe9", "byte 3 is not UTF-8"),
+        (b"\x89PNG", "--value-as bytes"),
+        (b"a\0b\0", "zero bytes"),
+        (b"x" * (READ_MAX + 1), "1,048,576"),
         ("é".encode("utf-16")[:3], "not UTF-16"),
     ],
 )
@@ -147,9 +165,12 @@ def test_text_is_literal_with_the_flag_or_after_two_dashes(here: Path) -> None:
 @pytest.mark.parametrize(
     ("typed", "value", "notice"),
     [
-        ("1.10", 1.1, "1.10 is read as the number 1.1; to keep"), ("1e3", 1000.0, "the number 1000.0"),
-        ("-0", 0, "-0 is read as the number 0"), ("12345678901234567.5", 12345678901234568.0, "--text"),
-        ('{"v": 1.10}', {"v": 1.1}, "1.10 is read"), ("[1.10, 2.0, 2.20]", [1.1, 2.0, 2.2], "and 1 more"),
+        ("1.10", 1.1, "1.10 is read as the number 1.1; to keep"),
+        ("1e3", 1000.0, "the number 1000.0"),
+        ("-0", 0, "-0 is read as the number 0"),
+        ("12345678901234567.5", 12345678901234568.0, "--text"),
+        ('{"v": 1.10}', {"v": 1.1}, "1.10 is read"),
+        ("[1.10, 2.0, 2.20]", [1.1, 2.0, 2.2], "and 1 more"),
         ('{"a": 1, "a": 2}', {"a": 2}, "the last one wins"),
     ],
 )

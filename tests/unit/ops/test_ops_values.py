@@ -26,10 +26,15 @@ from quorate.ops.cli.values import (
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, Stale
 
 CARRIED = st.recursive(
-    st.none() | st.booleans() | st.integers(-(2**63), 2**63 - 1) | st.text(st.characters(codec="utf-8"))
+    st.none()
+    | st.booleans()
+    | st.integers(-(2**63), 2**63 - 1)
+    | st.text(st.characters(codec="utf-8"))
     | st.floats(allow_nan=False, allow_infinity=False),
-    lambda inner: st.lists(inner, max_size=4)
-    | st.dictionaries(st.text(st.characters(codec="utf-8")), inner, max_size=4),
+    lambda inner: (
+        st.lists(inner, max_size=4)
+        | st.dictionaries(st.text(st.characters(codec="utf-8")), inner, max_size=4)
+    ),
     max_leaves=8,
 )
 
@@ -37,9 +42,21 @@ CARRIED = st.recursive(
 @pytest.mark.parametrize(
     ("text", "value"),
     [
-        ("3", 3), ("-3", -3), ("1.5", 1.5), ("true", True), ("null", None), ('"3"', "3"), ("[1, 2]", [1, 2]),
-        ('{"age": 3}', {"age": 3}), ("three", "three"), ("", ""), ("{age: 3}", "{age: 3}"), ("NaN", "NaN"),
-        ("-Infinity", "-Infinity"), (" 3 ", 3), ("01", "01"),
+        ("3", 3),
+        ("-3", -3),
+        ("1.5", 1.5),
+        ("true", True),
+        ("null", None),
+        ('"3"', "3"),
+        ("[1, 2]", [1, 2]),
+        ('{"age": 3}', {"age": 3}),
+        ("three", "three"),
+        ("", ""),
+        ("{age: 3}", "{age: 3}"),
+        ("NaN", "NaN"),
+        ("-Infinity", "-Infinity"),
+        (" 3 ", 3),
+        ("01", "01"),
     ],
 )
 def test_a_value_is_json_if_it_parses_as_such_else_text(text: str, value: Any) -> None:
@@ -66,9 +83,7 @@ def test_what_is_shown_as_json_is_read_back_as_the_same_value(value: Any) -> Non
 
 def test_bytes_and_datetimes_are_shown_as_objects_that_name_their_type() -> None:
     moment = datetime(2024, 2, 29, 12, tzinfo=UTC)
-    assert jsonable([b"\x00\xff", moment]) == [
-        {"base64": "AP8="}, {"datetime": "2024-02-29T12:00:00+00:00"},
-    ]
+    assert jsonable([b"\x00\xff", moment]) == [{"base64": "AP8="}, {"datetime": "2024-02-29T12:00:00+00:00"}]
 
 
 def test_nan_and_infinity_are_valid_json() -> None:
@@ -115,8 +130,7 @@ def test_a_whole_number_is_parsed_exactly(number: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "text",
-    ["1.5", "1e3", "0x10", "", "-", "nan", " 1", "\u0663", str(2**63), str(-(2**63) - 1), "9" * 5000],
+    "text", ["1.5", "1e3", "0x10", "", "-", "nan", " 1", "\u0663", str(2**63), str(-(2**63) - 1), "9" * 5000]
 )
 def test_fractions_and_large_numbers_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"whole number|64 bits"):
@@ -125,8 +139,12 @@ def test_fractions_and_large_numbers_are_rejected(text: str) -> None:
 
 @pytest.mark.parametrize(
     ("text", "level"),
-    [("linearizable", LINEARIZABLE), ("sequential", SEQUENTIAL), ("stale:5", Stale(max_age=5.0)),
-     ("stale:250ms", Stale(max_age=0.25))],
+    [
+        ("linearizable", LINEARIZABLE),
+        ("sequential", SEQUENTIAL),
+        ("stale:5", Stale(max_age=5.0)),
+        ("stale:250ms", Stale(max_age=0.25)),
+    ],
 )
 def test_read_levels_are_parsed(text: str, level: ReadLevel) -> None:
     assert parse_read(text) == level
@@ -140,8 +158,16 @@ def test_bad_read_levels_are_rejected(text: str) -> None:
 
 @pytest.mark.parametrize(
     ("seconds", "shown"),
-    [(0, "0s"), (0.0004, "0.4ms"), (0.25, "250ms"), (4.2, "4.2s"), (59, "59s"), (90, "1.5m"), (7200, "2h"),
-     (7 * 86400, "7d")],
+    [
+        (0, "0s"),
+        (0.0004, "0.4ms"),
+        (0.25, "250ms"),
+        (4.2, "4.2s"),
+        (59, "59s"),
+        (90, "1.5m"),
+        (7200, "2h"),
+        (7 * 86400, "7d"),
+    ],
 )
 def test_durations_are_short_for_people(seconds: float, shown: str) -> None:
     assert show_seconds(seconds) == shown
@@ -149,8 +175,14 @@ def test_durations_are_short_for_people(seconds: float, shown: str) -> None:
 
 @pytest.mark.parametrize(
     ("count", "shown"),
-    [(0, "0 B"), (512, "512 B"), (1023, "1 KiB"), (1536, "1.5 KiB"), (64 << 20, "64 MiB"),
-     (5 << 50, "5120 TiB")],
+    [
+        (0, "0 B"),
+        (512, "512 B"),
+        (1023, "1 KiB"),
+        (1536, "1.5 KiB"),
+        (64 << 20, "64 MiB"),
+        (5 << 50, "5120 TiB"),
+    ],
 )
 def test_sizes_are_short_for_people(count: int, shown: str) -> None:
     assert show_bytes(count) == shown

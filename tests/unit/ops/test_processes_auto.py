@@ -12,17 +12,20 @@ V2 = "0::/pod/a\n"
 NO_MEMORY_LIMIT = str((1 << 63) - 4096)
 
 
-@pytest.mark.parametrize(("own", "files", "count"), [
-    (V2, {"pod/a/cpu.max": "max 100000", "pod/a/memory.max": "max"}, 32),
-    (V2, {"pod/a/cpu.max": "max 100000", "pod/cpu.max": "400000 100000"}, 3),
-    (V2, {"pod/a/memory.max": str(1 << 30)}, 2),
-    (V2, {"pod/a/memory.max": str(1 << 20)}, 1),
-    (V1, {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, 32),
-    (V1, {"cpu/cpu.cfs_quota_us": "200000", "cpu/cpu.cfs_period_us": "100000"}, 1),
-    (V1, {"cpu/docker/a/cpu.cfs_quota_us": "400000", "cpu/docker/a/cpu.cfs_period_us": "50000"}, 6),
-    (V1, {"memory/memory.limit_in_bytes": NO_MEMORY_LIMIT}, 32),
-    (V1, {"memory/docker/a/memory.limit_in_bytes": str(1 << 30)}, 2),
-])
+@pytest.mark.parametrize(
+    ("own", "files", "count"),
+    [
+        (V2, {"pod/a/cpu.max": "max 100000", "pod/a/memory.max": "max"}, 32),
+        (V2, {"pod/a/cpu.max": "max 100000", "pod/cpu.max": "400000 100000"}, 3),
+        (V2, {"pod/a/memory.max": str(1 << 30)}, 2),
+        (V2, {"pod/a/memory.max": str(1 << 20)}, 1),
+        (V1, {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, 32),
+        (V1, {"cpu/cpu.cfs_quota_us": "200000", "cpu/cpu.cfs_period_us": "100000"}, 1),
+        (V1, {"cpu/docker/a/cpu.cfs_quota_us": "400000", "cpu/docker/a/cpu.cfs_period_us": "50000"}, 6),
+        (V1, {"memory/memory.limit_in_bytes": NO_MEMORY_LIMIT}, 32),
+        (V1, {"memory/docker/a/memory.limit_in_bytes": str(1 << 30)}, 2),
+    ],
+)
 def test_auto_respects_the_cpu_and_memory_limits_of_both_versions_of_cgroups(
     tmp_path, monkeypatch, own, files, count
 ):

@@ -13,7 +13,8 @@ from quorate.ops.cli.step_words import split_step
 
 TEXTS = st.text(" \t\n\\'\"a#=,:$é[]{}", max_size=6)
 VALUES = st.recursive(
-    st.none() | st.integers() | TEXTS, lambda inner: st.lists(inner) | st.dictionaries(TEXTS, inner),
+    st.none() | st.integers() | TEXTS,
+    lambda inner: st.lists(inner) | st.dictionaries(TEXTS, inner),
     max_leaves=4,
 )
 
@@ -51,8 +52,18 @@ def test_words_that_are_quoted_for_a_shell_stay_as_they_are(words: list[str]) ->
 @pytest.mark.parametrize(
     "text",
     [
-        r"{\"age\":3}", r"{\"age\":\ 3} 'x'", """['"a b"']""", """{'"a"':1}""", '[INFO]" started"',
-        '{user}:"a b"', "{age:3}", "[1,2]x", "[ 'a b'", "[a b] 'c'", '"{\\"a\\": 1}"', "{ }x",
+        r"{\"age\":3}",
+        r"{\"age\":\ 3} 'x'",
+        """['"a b"']""",
+        """{'"a"':1}""",
+        '[INFO]" started"',
+        '{user}:"a b"',
+        "{age:3}",
+        "[1,2]x",
+        "[ 'a b'",
+        "[a b] 'c'",
+        '"{\\"a\\": 1}"',
+        "{ }x",
     ],
 )
 def test_brackets_whose_quotes_are_for_a_shell_are_split_as_there(text: str) -> None:
@@ -62,8 +73,17 @@ def test_brackets_whose_quotes_are_for_a_shell_are_split_as_there(text: str) -> 
 @pytest.mark.parametrize(
     "text",
     [
-        '{"age":3', '{"age":3,}', "{'age':3}", "['1']", '{ "a": 1 "b": 2 }', '{"a":1}x', '[[1], "a",]',
-        '{age: "x"}', '--if-value={"a":True}', '{"a":1}}', '{"a',
+        '{"age":3',
+        '{"age":3,}',
+        "{'age':3}",
+        "['1']",
+        '{ "a": 1 "b": 2 }',
+        '{"a":1}x',
+        '[[1], "a",]',
+        '{age: "x"}',
+        '--if-value={"a":True}',
+        '{"a":1}}',
+        '{"a',
     ],
 )
 def test_invalid_json_is_refused_rather_than_stripped_of_its_quotes(text: str) -> None:

@@ -64,7 +64,7 @@ async def test_a_slow_election_is_waited_for(nursery: trio.Nursery, autojump_clo
 
 
 async def test_a_node_that_does_not_take_over_stops_writes_only_a_few_times(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     group = Group(*[1] * (ATTEMPTS_MAX + 1))
     with pytest.raises(trio.TooSlowError):
@@ -84,8 +84,14 @@ async def test_a_node_that_does_not_take_over_stops_writes_only_a_few_times(
     ],
 )
 async def test_status_prints_its_report_and_names_the_cause_of_missing_hashes(
-    up: int, limit_s: float, hashes: str, code: int, text: str, monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str], autojump_clock: MockClock
+    up: int,
+    limit_s: float,
+    hashes: str,
+    code: int,
+    text: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    autojump_clock: MockClock,
 ) -> None:
     nodes = [{"node": node, "name": f"n{node}", "connected": node <= up} for node in (1, 2, 3)]
     rows = [{"group": 0, "revision": 1, "rows": 1, "hash": digest} for digest in hashes]

@@ -154,14 +154,24 @@ class Called:
 
     def call(self, method: str, *arguments: Any) -> Answer:
         at = self.session.send(
-            self.slot, self.primitive, 0, MachineMachine.TYPE, Op.CALL, [self.kind, 1, method],
+            self.slot,
+            self.primitive,
+            0,
+            MachineMachine.TYPE,
+            Op.CALL,
+            [self.kind, 1, method],
             encode_value(list(arguments)),
         )
         return self.session.answers[self.slot, at]
 
     def ask(self, method: str) -> Any:
         answer = self.session.group.query(
-            self.slot, self.primitive, 0, MachineMachine.TYPE, QueryOp.ASK, [self.kind, 1, method],
+            self.slot,
+            self.primitive,
+            0,
+            MachineMachine.TYPE,
+            QueryOp.ASK,
+            [self.kind, 1, method],
             encode_value([]),
         )
         assert answer.code == Code.OK

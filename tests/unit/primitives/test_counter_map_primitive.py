@@ -185,7 +185,8 @@ async def test_a_watch_tells_each_number(port: LocalPort) -> None:
         await of.discard("a", 3)
         received = [await anext(events) for _ in range(2)]
         assert [(event.kind, event.key, event.value) for event in received] == [
-            ("put", "a", 3), ("removed", "a", None)
+            ("put", "a", 3),
+            ("removed", "a", None),
         ]
 
 
@@ -209,12 +210,24 @@ async def test_only_64_bit_ints_are_taken(port: LocalPort, number: Any) -> None:
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (99, [b"x"], b""), (Op.SET, [], b""), (Op.SET, [b"x"], b""), (Op.SET, [b"x", 1], b"x"),
-    (Op.SET, [b"", 1], b""), (Op.SET, ["x", 1], b""), (Op.ADD, [b"x", True], b""),
-    (Op.ADD, [b"x", 2**63], b""), (Op.COMPARE_AND_SET, [b"x", 1], b""), (Op.REMOVE, [], b""),
-    (Op.REMOVE, [bytes(1026)], b""), (Op.DISCARD, [b"x", 0], b""), (Op.ADD_MANY, [b"x"], b""),
-    (Op.ADD_MANY, [b"x", 1, b"", 1], b""), (Op.ADD_MANY, [b"x", 1, b"y", None], b""),
-    (Op.REMOVE_ZEROS, [1], b""), (Op.CLEAR, [1], b""),
+    (0, [], b""),
+    (99, [b"x"], b""),
+    (Op.SET, [], b""),
+    (Op.SET, [b"x"], b""),
+    (Op.SET, [b"x", 1], b"x"),
+    (Op.SET, [b"", 1], b""),
+    (Op.SET, ["x", 1], b""),
+    (Op.ADD, [b"x", True], b""),
+    (Op.ADD, [b"x", 2**63], b""),
+    (Op.COMPARE_AND_SET, [b"x", 1], b""),
+    (Op.REMOVE, [], b""),
+    (Op.REMOVE, [bytes(1026)], b""),
+    (Op.DISCARD, [b"x", 0], b""),
+    (Op.ADD_MANY, [b"x"], b""),
+    (Op.ADD_MANY, [b"x", 1, b"", 1], b""),
+    (Op.ADD_MANY, [b"x", 1, b"y", None], b""),
+    (Op.REMOVE_ZEROS, [1], b""),
+    (Op.CLEAR, [1], b""),
 ]
 
 
@@ -229,9 +242,20 @@ def test_a_malformed_command_is_refused_with_a_text(op: int, args: list[Any], bo
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (99, []), (QueryOp.GET, []), (QueryOp.GET, ["x"]), (QueryOp.GET_MANY, []), (QueryOp.SIZE, [1]),
-     (QueryOp.TOTAL, [1]), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, ["", 1, True]),
-     (QueryOp.PAGE, [bytes(1026), 1, True]), (QueryOp.RANKS, [b"", 1, 1]), (QueryOp.RANKS, [None, 1, True])],
+    [
+        (0, []),
+        (99, []),
+        (QueryOp.GET, []),
+        (QueryOp.GET, ["x"]),
+        (QueryOp.GET_MANY, []),
+        (QueryOp.SIZE, [1]),
+        (QueryOp.TOTAL, [1]),
+        (QueryOp.PAGE, [b"", 0, True]),
+        (QueryOp.PAGE, ["", 1, True]),
+        (QueryOp.PAGE, [bytes(1026), 1, True]),
+        (QueryOp.RANKS, [b"", 1, 1]),
+        (QueryOp.RANKS, [None, 1, True]),
+    ],
 )
 def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()

@@ -45,9 +45,7 @@ async def test_every_method_works(port: LocalPort) -> None:
 
 
 @pytest.mark.parametrize(("start", "step"), [(INT_MAX, 1), (INT_MIN, -1), (INT_MAX, INT_MAX), (-2, INT_MIN)])
-async def test_an_overflow_is_refused_and_changes_nothing(
-    port: LocalPort, start: int, step: int
-) -> None:
+async def test_an_overflow_is_refused_and_changes_nothing(port: LocalPort, start: int, step: int) -> None:
     counter = Counter(port, "", "c")
     await counter.set(start)
     with pytest.raises(OverflowRefused):
@@ -82,10 +80,20 @@ async def test_concurrent_additions_add_up(port: LocalPort) -> None:
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [1], b""), (Op.SET, [], b""), (Op.SET, [1, 2], b""), (Op.SET, [1], b"x"),
-    (Op.SET, ["1"], b""), (Op.ADD, [None], b""), (Op.ADD, [True], b""), (Op.ADD, [1.0], b""),
-    (Op.ADD, [2**63], b""), (Op.ADD, [[1]], b""), (Op.COMPARE_AND_SET, [1], b""),
-    (Op.COMPARE_AND_SET, [1, -(2**63) - 1], b""), (Op.COMPARE_AND_SET, [b"", 1], b""),
+    (0, [], b""),
+    (9, [1], b""),
+    (Op.SET, [], b""),
+    (Op.SET, [1, 2], b""),
+    (Op.SET, [1], b"x"),
+    (Op.SET, ["1"], b""),
+    (Op.ADD, [None], b""),
+    (Op.ADD, [True], b""),
+    (Op.ADD, [1.0], b""),
+    (Op.ADD, [2**63], b""),
+    (Op.ADD, [[1]], b""),
+    (Op.COMPARE_AND_SET, [1], b""),
+    (Op.COMPARE_AND_SET, [1, -(2**63) - 1], b""),
+    (Op.COMPARE_AND_SET, [b"", 1], b""),
 ]
 
 

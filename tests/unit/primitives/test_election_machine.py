@@ -282,9 +282,19 @@ def test_too_many_candidates_and_too_much_data_are_refused(
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [1], b""), (Op.CAMPAIGN, [1], b"x"), (Op.CAMPAIGN, [], b""), (Op.RESIGN, [], b""),
-    (Op.RESIGN, [1], b"x"), (Op.RESIGN, [-1], b""), (Op.RESIGN, [2**63], b""), (Op.ATTEND, [None], b""),
-    (Op.ANOINT, [b"1"], b""), (Op.PROMOTE, [1, 2], b""), (Op.DEMOTE, [True], b""), (Op.EVICT, [1.0], b""),
+    (0, [], b""),
+    (9, [1], b""),
+    (Op.CAMPAIGN, [1], b"x"),
+    (Op.CAMPAIGN, [], b""),
+    (Op.RESIGN, [], b""),
+    (Op.RESIGN, [1], b"x"),
+    (Op.RESIGN, [-1], b""),
+    (Op.RESIGN, [2**63], b""),
+    (Op.ATTEND, [None], b""),
+    (Op.ANOINT, [b"1"], b""),
+    (Op.PROMOTE, [1, 2], b""),
+    (Op.DEMOTE, [True], b""),
+    (Op.EVICT, [1.0], b""),
 ]
 
 
@@ -299,8 +309,14 @@ def test_a_malformed_command_is_refused_with_a_text(
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (9, []), (QueryOp.LEADER, [1]), (QueryOp.LEADERSHIP, []), (QueryOp.LEADERSHIP, [b"x"]),
-     (QueryOp.LEADERSHIP, [1])],
+    [
+        (0, []),
+        (9, []),
+        (QueryOp.LEADER, [1]),
+        (QueryOp.LEADERSHIP, []),
+        (QueryOp.LEADERSHIP, [b"x"]),
+        (QueryOp.LEADERSHIP, [1]),
+    ],
 )
 def test_a_malformed_query_is_refused(one: OneElection, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

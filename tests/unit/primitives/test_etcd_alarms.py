@@ -20,7 +20,8 @@ def test_no_space_refuses_puts_and_grants_until_the_last_alarm_is_disarmed() -> 
     assert decode_alarms(space.ask(QueryOp.ALARMS)[8:]) == [(1, NO_SPACE), (-1, NO_SPACE)]
     space.done(Op.ALARM, 1, NO_SPACE, False)
     for refused in (
-        lambda: space.put(b"b"), lambda: space.run(EtcdDelete(b"a"), EtcdPut(b"b", b"")),
+        lambda: space.put(b"b"),
+        lambda: space.run(EtcdDelete(b"a"), EtcdPut(b"b", b"")),
         lambda: space.done(Op.GRANT, 8, 60),
     ):
         with pytest.raises(Refused, match="database space exceeded"):
@@ -40,7 +41,9 @@ def test_corrupt_refuses_all_changes_but_renewals() -> None:
     space.done(Op.GRANT, 7, 60)
     space.done(Op.ALARM, 1, CORRUPT, True)
     for refused in (
-        lambda: space.put(b"b"), lambda: space.run(EtcdDelete(b"a")), lambda: space.done(Op.COMPACT, 2),
+        lambda: space.put(b"b"),
+        lambda: space.run(EtcdDelete(b"a")),
+        lambda: space.done(Op.COMPACT, 2),
         lambda: space.done(Op.REVOKE, 7),
     ):
         with pytest.raises(Refused, match="corrupt cluster"):

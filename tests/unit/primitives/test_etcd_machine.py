@@ -294,9 +294,14 @@ def test_events_of_several_changes_end_with_one_that_says_so(space: KeySpace) ->
     space.run(EtcdDelete(b"a", b"c"))
     space.run(EtcdDelete(b"a", b"c"))
     assert space.events(0) == [
-        (EventKind.PUT, b"a", 2, b"1"), (EventKind.REMOVED, b"a", 3, b""),
-        (PUT_PART, b"a", 4, b"2"), (PUT_PART, b"b", 4, b"3"), (END, b"", 4, b""),
-        (REMOVED_PART, b"a", 5, b""), (REMOVED_PART, b"b", 5, b""), (END, b"", 5, b""),
+        (EventKind.PUT, b"a", 2, b"1"),
+        (EventKind.REMOVED, b"a", 3, b""),
+        (PUT_PART, b"a", 4, b"2"),
+        (PUT_PART, b"b", 4, b"3"),
+        (END, b"", 4, b""),
+        (REMOVED_PART, b"a", 5, b""),
+        (REMOVED_PART, b"b", 5, b""),
+        (END, b"", 5, b""),
     ]
 
 
@@ -452,9 +457,7 @@ def _remove_and_set(space: KeySpace) -> None:
     space.run(EtcdDelete(b"a", ALL), EtcdPut(b"a", b"small"))
 
 
-_CHANGES = [
-    _overwrite, _remove, _remove_range, _remove_many, _end_the_lease, _replace_twice, _remove_and_set,
-]
+_CHANGES = [_overwrite, _remove, _remove_range, _remove_many, _end_the_lease, _replace_twice, _remove_and_set]
 
 
 @pytest.mark.parametrize("change", _CHANGES)

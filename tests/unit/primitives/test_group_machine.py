@@ -324,9 +324,18 @@ def test_limits_and_malformed_commands_are_refused(one: OneGroup, monkeypatch: p
     (a,) = one.sessions(1)
     id = encode_key("a")
     for op, args, body in [
-        (Op.JOIN, [id], b"x"), (Op.JOIN, [id, -1], b"x"), (Op.JOIN, ["a", 0], b"x"), (Op.JOIN, [id, 0], b""),
-        (Op.LEAVE, [], b""), (Op.LEAVE, [-1], b""), (Op.LEAVE, [1], b"x"), (Op.SEND, [b""], b"x"),
-        (Op.SEND_ANY, [1], b"x"), (Op.RECEIVE, [None], b""), (Op.ACKNOWLEDGE, [1, -1], b"x"), (99, [], b""),
+        (Op.JOIN, [id], b"x"),
+        (Op.JOIN, [id, -1], b"x"),
+        (Op.JOIN, ["a", 0], b"x"),
+        (Op.JOIN, [id, 0], b""),
+        (Op.LEAVE, [], b""),
+        (Op.LEAVE, [-1], b""),
+        (Op.LEAVE, [1], b"x"),
+        (Op.SEND, [b""], b"x"),
+        (Op.SEND_ANY, [1], b"x"),
+        (Op.RECEIVE, [None], b""),
+        (Op.ACKNOWLEDGE, [1, -1], b"x"),
+        (99, [], b""),
     ]:
         assert one.do(a, op, *args, body=body).code == Code.BAD_REQUEST, (op, args, body)
     assert one.do(a, Op.JOIN, id, 0, body=bytes(DATA_BYTES_MAX + 1)).code == Code.TOO_LARGE

@@ -97,15 +97,26 @@ async def test_a_transaction_changes_all_or_reads_what_others_did(kv: Kv) -> Non
     assert not late.results[1].more
 
 
-@pytest.mark.parametrize(("check", "holds"), [
-    (Check("a", exists=True), True), (Check("a", exists=False), False), (Check("b", exists=False), True),
-    (Check("a", value=[1]), True), (Check("a", value=[2]), False), (Check("b", value=None), False),
-    (Check("a", value=[2], relation="!="), True), (Check("b", value=[1], relation="!="), True),
-    (Check("a", changes=2), True), (Check("a", changes=2, relation="<"), False),
-    (Check("a", changes=1, relation=">"), True), (Check("b", revision=0), True),
-    (Check("a", created=0, relation="!="), True), (Check("a", lease=0), True),
-    (Check("a", exists=True, changes=3), False),
-])
+@pytest.mark.parametrize(
+    ("check", "holds"),
+    [
+        (Check("a", exists=True), True),
+        (Check("a", exists=False), False),
+        (Check("b", exists=False), True),
+        (Check("a", value=[1]), True),
+        (Check("a", value=[2]), False),
+        (Check("b", value=None), False),
+        (Check("a", value=[2], relation="!="), True),
+        (Check("b", value=[1], relation="!="), True),
+        (Check("a", changes=2), True),
+        (Check("a", changes=2, relation="<"), False),
+        (Check("a", changes=1, relation=">"), True),
+        (Check("b", revision=0), True),
+        (Check("a", created=0, relation="!="), True),
+        (Check("a", lease=0), True),
+        (Check("a", exists=True, changes=3), False),
+    ],
+)
 async def test_checks_compare_what_they_say(kv: Kv, check: Check, holds: bool) -> None:
     await kv.put("a", [0])
     await kv.put("a", [1])
@@ -211,7 +222,9 @@ async def take(events: Watch, count: int) -> list[tuple[str, Any, Any]]:
 async def test_a_watch_is_told_of_removed_ranges_that_have_its_keys(kv: Kv) -> None:
     await kv.transact([], [Put(f"a/{number:02}", number) for number in range(20)])
     async with (
-        kv.watch("a/05") as inside, kv.watch("a/15") as outside, kv.watch(prefix="a/0") as wider,
+        kv.watch("a/05") as inside,
+        kv.watch("a/15") as outside,
+        kv.watch(prefix="a/0") as wider,
         kv.watch(prefix="b") as other,
     ):
         assert await kv.remove_range("a/02", "a/12")

@@ -98,11 +98,19 @@ def test_a_transaction_runs_one_of_two_lists_of_steps_as_a_whole() -> None:
     assert [entry(content)[-1] for _, content in decode_page(page)[0]] == [2]
 
 
-@pytest.mark.parametrize(("kind", "number", "holds"), [
-    (Step.REVISION + 1, 0, True), (Step.REVISION + 2, 0, False), (Step.REVISION + 3, 0, True),
-    (Step.CHANGES, 2, True), (Step.CHANGES + 2, 3, True), (Step.CHANGES + 3, 2, False), (Step.LEASE, 0, True),
-    (Step.CREATED + 3, 0, True),
-])
+@pytest.mark.parametrize(
+    ("kind", "number", "holds"),
+    [
+        (Step.REVISION + 1, 0, True),
+        (Step.REVISION + 2, 0, False),
+        (Step.REVISION + 3, 0, True),
+        (Step.CHANGES, 2, True),
+        (Step.CHANGES + 2, 3, True),
+        (Step.CHANGES + 3, 2, False),
+        (Step.LEASE, 0, True),
+        (Step.CREATED + 3, 0, True),
+    ],
+)
 def test_checks_compare_numbers(kind: int, number: int, holds: bool) -> None:
     space = Space()
     space.put("a", 1)
@@ -221,10 +229,18 @@ def test_every_revision_since_the_compaction_reads_as_it_was(seed: int) -> None:
         steps: list[tuple[Any, ...]] = []
         for _ in range(rng.randint(1, 4)):
             key, last = sorted(rng.choices(names, k=2))
-            steps.append(rng.choice([
-                (Step.PUT, key, "", 0, number), (Step.PUT, last, "", 0, -number), (Step.DELETE, key),
-                (Step.DELETE, key, last) if key < last and rng.random() < 0.2 else (Step.PUT, key, "", 0, 0),
-            ]))
+            steps.append(
+                rng.choice(
+                    [
+                        (Step.PUT, key, "", 0, number),
+                        (Step.PUT, last, "", 0, -number),
+                        (Step.DELETE, key),
+                        (Step.DELETE, key, last)
+                        if key < last and rng.random() < 0.2
+                        else (Step.PUT, key, "", 0, 0),
+                    ]
+                )
+            )
         answer = space.transact(*steps)
         assert answer.code == Code.OK, answer
         for step in steps:

@@ -92,9 +92,14 @@ def test_waiters_of_ended_sessions_and_withdrawn_ones_leave_a_latch() -> None:
 def test_malformed_commands_and_too_many_waiters_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     latch, barrier = One(LatchMachine.TYPE, 1), One(BarrierMachine.TYPE, 5)
     for one, op, args in [
-        (latch, LatchOp.COUNT_DOWN, []), (latch, LatchOp.WAIT, [1]), (latch, LatchOp.RESET, [-1]),
-        (latch, 9, []), (barrier, BarrierOp.WAIT, [1]), (barrier, BarrierOp.LEAVE, []),
-        (barrier, BarrierOp.QUIT, [b""]), (barrier, 9, []),
+        (latch, LatchOp.COUNT_DOWN, []),
+        (latch, LatchOp.WAIT, [1]),
+        (latch, LatchOp.RESET, [-1]),
+        (latch, 9, []),
+        (barrier, BarrierOp.WAIT, [1]),
+        (barrier, BarrierOp.LEAVE, []),
+        (barrier, BarrierOp.QUIT, [b""]),
+        (barrier, 9, []),
     ]:
         assert one.do(one.creator, op, *args).code == Code.BAD_REQUEST, (one.type, op, args)
         assert one.do(one.creator, op, *args, body=b"x").code == Code.BAD_REQUEST

@@ -180,11 +180,23 @@ async def test_a_cleared_list_drops_its_rows_in_slices_and_a_removed_element_its
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [1], b""), (Op.INSERT, [], b""), (Op.INSERT, [None, 1], b"x"),
-    (Op.INSERT, [0, 2], b"x"), (Op.INSERT, [2**63, 1], b"x"), (Op.APPEND, [0, 1], b"x"),
-    (Op.APPEND, [1], b""), (Op.SET, [], b"x"),
-    (Op.SET, [0], b""), (Op.SET, [b"0"], b"x"), (Op.REMOVE, [], b""), (Op.REMOVE, [0], b"x"),
-    (Op.REMOVE, [0, 1], b""), (Op.REMOVE, [True], b""), (Op.CLEAR, [1], b""), (Op.CLEAR, [], b"x"),
+    (0, [], b""),
+    (9, [1], b""),
+    (Op.INSERT, [], b""),
+    (Op.INSERT, [None, 1], b"x"),
+    (Op.INSERT, [0, 2], b"x"),
+    (Op.INSERT, [2**63, 1], b"x"),
+    (Op.APPEND, [0, 1], b"x"),
+    (Op.APPEND, [1], b""),
+    (Op.SET, [], b"x"),
+    (Op.SET, [0], b""),
+    (Op.SET, [b"0"], b"x"),
+    (Op.REMOVE, [], b""),
+    (Op.REMOVE, [0], b"x"),
+    (Op.REMOVE, [0, 1], b""),
+    (Op.REMOVE, [True], b""),
+    (Op.CLEAR, [1], b""),
+    (Op.CLEAR, [], b"x"),
 ]
 
 
@@ -206,7 +218,8 @@ def test_a_command_that_carries_too_much_is_refused() -> None:
     slot, primitive = create(session, "l", TYPE)
     many = [1] * (INSERT_MANY_MAX + 1)
     for op, args, body in (
-        (Op.APPEND, many, bytes(len(many))), (Op.INSERT, [0, *many], bytes(len(many))),
+        (Op.APPEND, many, bytes(len(many))),
+        (Op.INSERT, [0, *many], bytes(len(many))),
         (Op.SET, [0], bytes(VALUE_BYTES_MAX + 1)),
         (Op.APPEND, [VALUE_BYTES_MAX + 1], bytes(VALUE_BYTES_MAX + 1)),
     ):
@@ -216,10 +229,20 @@ def test_a_command_that_carries_too_much_is_refused() -> None:
 
 @pytest.mark.parametrize(
     ("op", "args", "body"),
-    [(0, [], b""), (9, [], b""), (QueryOp.GET, [], b""), (QueryOp.GET, ["0"], b""), (QueryOp.GET, [0], b"x"),
-     (QueryOp.SIZE, [1], b""), (QueryOp.PAGE, [b"x", 1, True], b""), (QueryOp.PAGE, [b"", 0, True], b""),
-     (QueryOp.PAGE, [b"", 1, 1], b""), (QueryOp.FIND, [0], b""), (QueryOp.FIND, [-1], b"x"),
-     (QueryOp.FIND, [], b"x")],
+    [
+        (0, [], b""),
+        (9, [], b""),
+        (QueryOp.GET, [], b""),
+        (QueryOp.GET, ["0"], b""),
+        (QueryOp.GET, [0], b"x"),
+        (QueryOp.SIZE, [1], b""),
+        (QueryOp.PAGE, [b"x", 1, True], b""),
+        (QueryOp.PAGE, [b"", 0, True], b""),
+        (QueryOp.PAGE, [b"", 1, 1], b""),
+        (QueryOp.FIND, [0], b""),
+        (QueryOp.FIND, [-1], b"x"),
+        (QueryOp.FIND, [], b"x"),
+    ],
 )
 def test_a_malformed_query_is_refused(op: int, args: list[Any], body: bytes) -> None:
     group = Group()

@@ -243,10 +243,22 @@ def test_too_many_waiters_are_refused(one: OneLock, monkeypatch: pytest.MonkeyPa
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [], b""), (Op.ACQUIRE, [1], b""), (Op.ACQUIRE, [], b"x"), (Op.TRY_ACQUIRE, [None], b""),
-    (Op.TRY_ACQUIRE, [], b"x"), (Op.RELEASE, [], b""), (Op.RELEASE, [1, 2], b""), (Op.RELEASE, [b"1"], b""),
-    (Op.ACQUIRE_DELAYED, [], b""), (Op.ACQUIRE_DELAYED, [True, 0], b""), (Op.ACQUIRE_DELAYED, [1, 1], b""),
-    (Op.RELEASE, [None], b""), (Op.RELEASE, [1.0], b""), (Op.RELEASE, [True], b""), (Op.RELEASE, [1], b"x"),
+    (0, [], b""),
+    (9, [], b""),
+    (Op.ACQUIRE, [1], b""),
+    (Op.ACQUIRE, [], b"x"),
+    (Op.TRY_ACQUIRE, [None], b""),
+    (Op.TRY_ACQUIRE, [], b"x"),
+    (Op.RELEASE, [], b""),
+    (Op.RELEASE, [1, 2], b""),
+    (Op.RELEASE, [b"1"], b""),
+    (Op.ACQUIRE_DELAYED, [], b""),
+    (Op.ACQUIRE_DELAYED, [True, 0], b""),
+    (Op.ACQUIRE_DELAYED, [1, 1], b""),
+    (Op.RELEASE, [None], b""),
+    (Op.RELEASE, [1.0], b""),
+    (Op.RELEASE, [True], b""),
+    (Op.RELEASE, [1], b"x"),
 ]
 
 

@@ -151,10 +151,17 @@ def test_a_consumer_goes_back_only_on_request(one: OneLog) -> None:
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (6, [], b""), (Op.APPEND, [], b""), (Op.APPEND, [2], b"x"), (Op.TRIM, [-1], b""),
-    (Op.TRIM, [1], b"x"), (Op.RETAIN, [1, 2], b""), (Op.RETAIN, [1, 2, -3], b""),
+    (0, [], b""),
+    (6, [], b""),
+    (Op.APPEND, [], b""),
+    (Op.APPEND, [2], b"x"),
+    (Op.TRIM, [-1], b""),
+    (Op.TRIM, [1], b"x"),
+    (Op.RETAIN, [1, 2], b""),
+    (Op.RETAIN, [1, 2, -3], b""),
     (Op.SAVE, [b"", 1, True], b""),
-    (Op.SAVE, [b"c", 1, 1], b""), (Op.FORGET, ["c"], b""),
+    (Op.SAVE, [b"c", 1, 1], b""),
+    (Op.FORGET, ["c"], b""),
 ]
 
 
@@ -169,8 +176,15 @@ def test_a_malformed_command_is_refused_with_a_text(
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (9, []), (QueryOp.INFO, [1]), (QueryOp.READ, [0, 0]), (QueryOp.PAGE, [b"x", 1, True]),
-     (QueryOp.POSITION, [b""]), (QueryOp.CONSUMERS, [None, 1, True])],
+    [
+        (0, []),
+        (9, []),
+        (QueryOp.INFO, [1]),
+        (QueryOp.READ, [0, 0]),
+        (QueryOp.PAGE, [b"x", 1, True]),
+        (QueryOp.POSITION, [b""]),
+        (QueryOp.CONSUMERS, [None, 1, True]),
+    ],
 )
 def test_a_malformed_query_is_refused(one: OneLog, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

@@ -34,7 +34,12 @@ def members(group: Group) -> int:
 async def test_each_member_counts_once_for_each_key(m: Map) -> None:
     added = [await m.add_once("job", member) for member in ("a", "b", "a", b"a", 1, 1)]
     assert [(one.is_new, one.count) for one in added] == [
-        (True, 1), (True, 2), (False, 2), (True, 3), (True, 4), (False, 4),
+        (True, 1),
+        (True, 2),
+        (False, 2),
+        (True, 3),
+        (True, 4),
+        (False, 4),
     ]
     assert await m.add_once("other", "a") == Added(True, 1)
     assert {key: value async for key, value in m.items()} == {"job": 4, "other": 1}

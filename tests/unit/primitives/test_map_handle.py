@@ -48,7 +48,21 @@ async def test_queries_do_not_create_a_map(m: Map) -> None:
 
 
 VALUES: list[Any] = [
-    None, True, False, 0, -1, INT_MAX, 1.5, "", "é", b"", b"\x00", [], [1, [None]], {}, {"a": {"b": [b"c"]}},
+    None,
+    True,
+    False,
+    0,
+    -1,
+    INT_MAX,
+    1.5,
+    "",
+    "é",
+    b"",
+    b"\x00",
+    [],
+    [1, [None]],
+    {},
+    {"a": {"b": [b"c"]}},
     datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC),
 ]
 
@@ -166,9 +180,7 @@ async def test_of_several_callers_that_pop_an_entry_one_gets_its_value(m: Map) -
     assert await m.pop("never there") is None
 
 
-async def test_a_new_time_to_live_keeps_the_value_and_the_changes_of_others(
-    m: Map, port: LocalPort
-) -> None:
+async def test_a_new_time_to_live_keeps_the_value_and_the_changes_of_others(m: Map, port: LocalPort) -> None:
     async def renew() -> None:
         for _ in range(10):
             assert await m.set_ttl("n", 60)

@@ -233,9 +233,7 @@ def test_a_page_is_limited_in_bytes_but_has_at_least_one_entry(m: OnePartition) 
     assert (len(rows), more) == (3, False)
     assert len(decode_series(m.ask(QueryOp.GET_MANY, [b"a", b"b", b"c"]).result)) == 1
     found = decode_series(m.ask(QueryOp.GET_MANY, [b"x", b"a", b"y", b"b"]).result)
-    assert [row is None for row in found] == [
-        True, False, True,
-    ]
+    assert [row is None for row in found] == [True, False, True]
 
 
 def test_a_command_that_puts_many_entries_is_atomic(m: OnePartition) -> None:
@@ -256,23 +254,46 @@ def test_a_command_that_puts_many_entries_is_atomic(m: OnePartition) -> None:
 
 BAD_KEYS: list[Any] = [None, 7, "k", b"", bytes(KEY_BYTES_MAX + 2), [b"k"], {}]
 BAD_COMMANDS: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (99, [b"k"], b"v"), (255, [], b""),
-    *[(Op.PUT, [key], b"v") for key in BAD_KEYS], *[(Op.REMOVE, [key], b"") for key in BAD_KEYS],
+    (0, [], b""),
+    (99, [b"k"], b"v"),
+    (255, [], b""),
+    *[(Op.PUT, [key], b"v") for key in BAD_KEYS],
+    *[(Op.REMOVE, [key], b"") for key in BAD_KEYS],
     *[(Op.INCREMENT, [key, 1], b"") for key in BAD_KEYS],
     *[(Op.COMPARE_AND_SET, [key, 0, 1], b"vw") for key in BAD_KEYS],
     *[(Op.PUT_MANY, [0, key, 1], b"v") for key in BAD_KEYS],
-    (Op.PUT, [], b"v"), (Op.PUT, [b"k", 0], b"v"), (Op.PUT, [b"k"], b""), (Op.PUT, [b"k", 0, 0, 0, 0], b"v"),
-    (Op.PUT, [b"k", -1, 0, 0], b"v"), (Op.PUT, [b"k", 1.0, 0, 0], b"v"), (Op.PUT, [b"k", True, 0, 0], b"v"),
-    (Op.PUT, [b"k", TTL_MS_MAX + 1, 0, 0], b"v"), (Op.PUT, [b"k", 0, 32, 0], b"v"),
+    (Op.PUT, [], b"v"),
+    (Op.PUT, [b"k", 0], b"v"),
+    (Op.PUT, [b"k"], b""),
+    (Op.PUT, [b"k", 0, 0, 0, 0], b"v"),
+    (Op.PUT, [b"k", -1, 0, 0], b"v"),
+    (Op.PUT, [b"k", 1.0, 0, 0], b"v"),
+    (Op.PUT, [b"k", True, 0, 0], b"v"),
+    (Op.PUT, [b"k", TTL_MS_MAX + 1, 0, 0], b"v"),
+    (Op.PUT, [b"k", 0, 32, 0], b"v"),
     (Op.PUT, [b"k", 1, 16, 0], b"v"),
-    (Op.PUT, [b"k", 0, 2, -1], b"v"), (Op.PUT, [b"k", 0, 2, 2**63], b"v"), (Op.PUT, [b"k", 0, 2, None], b"v"),
-    (Op.REMOVE, [], b""), (Op.REMOVE, [b"k", 2], b""), (Op.REMOVE, [b"k", "2", 0], b""),
-    (Op.REMOVE, [b"k", 2, b""], b""), (Op.INCREMENT, [b"k"], b""), (Op.INCREMENT, [b"k", 2**63], b""),
-    (Op.INCREMENT, [b"k", 1.5], b""), (Op.INCREMENT, [b"k", 1], b"v"), (Op.CLEAR, [1], b""),
-    (Op.CLEAR, [], b"v"), (Op.COMPARE_AND_SET, [b"k", 0, 0], b"v"), (Op.COMPARE_AND_SET, [b"k", 0, 1], b"v"),
-    (Op.COMPARE_AND_SET, [b"k", 0, 9], b"vw"), (Op.COMPARE_AND_SET, [b"k", 0], b"vw"),
-    (Op.PUT_MANY, [], b""), (Op.PUT_MANY, [0, b"k"], b"v"), (Op.PUT_MANY, [0, b"k", -1], b"v"),
-    (Op.PUT_MANY, [0, b"k", 0], b""), (Op.PUT_MANY, [0, b"k", 1, b"j", None], b"v"),
+    (Op.PUT, [b"k", 0, 2, -1], b"v"),
+    (Op.PUT, [b"k", 0, 2, 2**63], b"v"),
+    (Op.PUT, [b"k", 0, 2, None], b"v"),
+    (Op.REMOVE, [], b""),
+    (Op.REMOVE, [b"k", 2], b""),
+    (Op.REMOVE, [b"k", "2", 0], b""),
+    (Op.REMOVE, [b"k", 2, b""], b""),
+    (Op.INCREMENT, [b"k"], b""),
+    (Op.INCREMENT, [b"k", 2**63], b""),
+    (Op.INCREMENT, [b"k", 1.5], b""),
+    (Op.INCREMENT, [b"k", 1], b"v"),
+    (Op.CLEAR, [1], b""),
+    (Op.CLEAR, [], b"v"),
+    (Op.COMPARE_AND_SET, [b"k", 0, 0], b"v"),
+    (Op.COMPARE_AND_SET, [b"k", 0, 1], b"v"),
+    (Op.COMPARE_AND_SET, [b"k", 0, 9], b"vw"),
+    (Op.COMPARE_AND_SET, [b"k", 0], b"vw"),
+    (Op.PUT_MANY, [], b""),
+    (Op.PUT_MANY, [0, b"k"], b"v"),
+    (Op.PUT_MANY, [0, b"k", -1], b"v"),
+    (Op.PUT_MANY, [0, b"k", 0], b""),
+    (Op.PUT_MANY, [0, b"k", 1, b"j", None], b"v"),
     (Op.PUT_MANY, [None, b"k", 1], b"v"),
 ]
 
@@ -288,11 +309,21 @@ def test_a_malformed_command_is_refused_and_changes_nothing(
 
 
 BAD_QUERIES: list[tuple[int, list[Any]]] = [
-    (0, []), (99, [b"k"]), *[(QueryOp.GET, [key]) for key in BAD_KEYS], (QueryOp.GET, []),
-    (QueryOp.GET, [b"k", b"k"]), (QueryOp.CONTAINS, []), (QueryOp.SIZE, [1]), (QueryOp.PAGE, []),
+    (0, []),
+    (99, [b"k"]),
+    *[(QueryOp.GET, [key]) for key in BAD_KEYS],
+    (QueryOp.GET, []),
+    (QueryOp.GET, [b"k", b"k"]),
+    (QueryOp.CONTAINS, []),
+    (QueryOp.SIZE, [1]),
+    (QueryOp.PAGE, []),
     (QueryOp.PAGE, [b"", 0, True]),
-    (QueryOp.PAGE, [b"", 1001, True]), (QueryOp.PAGE, [b"", 1, 1]), (QueryOp.PAGE, ["", 1, True]),
-    (QueryOp.PAGE, [bytes(2000), 1, True]), (QueryOp.GET_MANY, []), (QueryOp.GET_MANY, [b"k", None]),
+    (QueryOp.PAGE, [b"", 1001, True]),
+    (QueryOp.PAGE, [b"", 1, 1]),
+    (QueryOp.PAGE, ["", 1, True]),
+    (QueryOp.PAGE, [bytes(2000), 1, True]),
+    (QueryOp.GET_MANY, []),
+    (QueryOp.GET_MANY, [b"k", None]),
     (QueryOp.GET_MANY, [b"k"] * 1001),
 ]
 

@@ -165,8 +165,11 @@ async def test_a_session_that_is_being_ended_is_granted_nothing_more(pair: Pair)
     grant = await pair.map.lock("k").acquire()
     pair.near.session.close()
     calls: list[Callable[[], Awaitable[object]]] = [
-        pair.map.lock("j").acquire, Lock(pair.near, "", "l").acquire, Lock(pair.near, "", "l").try_acquire,
-        Election(pair.near, "", "e").stand, Queue(pair.near, "", "q").take,
+        pair.map.lock("j").acquire,
+        Lock(pair.near, "", "l").acquire,
+        Lock(pair.near, "", "l").try_acquire,
+        Election(pair.near, "", "e").stand,
+        Queue(pair.near, "", "q").take,
         lambda: pair.map.put("k", 2, session=True),
     ]
     for call in calls:
@@ -291,9 +294,15 @@ def test_many_locks_of_a_dead_session_are_passed_on_in_slices(one: OnePartition)
 
 @pytest.mark.parametrize(
     ("op", "args", "body"),
-    [(Op.LOCK, [], b""), (Op.LOCK, [b"k", 1], b""), (Op.LOCK, [b"", True], b""),
-     (Op.LOCK, [b"k", True], b"x"), (Op.UNLOCK, [b"k"], b""), (Op.UNLOCK, [b"k", -1], b""),
-     (Op.UNLOCK, ["k", 1], b"")],
+    [
+        (Op.LOCK, [], b""),
+        (Op.LOCK, [b"k", 1], b""),
+        (Op.LOCK, [b"", True], b""),
+        (Op.LOCK, [b"k", True], b"x"),
+        (Op.UNLOCK, [b"k"], b""),
+        (Op.UNLOCK, [b"k", -1], b""),
+        (Op.UNLOCK, ["k", 1], b""),
+    ],
 )
 def test_a_malformed_command_is_refused(one: OnePartition, op: int, args: list[Any], body: bytes) -> None:
     assert one.do(one.creator, op, *args, body=body).code == Code.BAD_REQUEST

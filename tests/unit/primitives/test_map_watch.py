@@ -73,7 +73,9 @@ async def test_changes_arrive_in_order_with_their_revisions(m: Map, autojump_clo
         await m.put("t", 1, ttl=1.0)
         found = await received(events, 4)
         assert brief(found) == [
-            ("put", "k", {"a": 1}, None), ("put", "k", None, None), ("removed", "k", None, None),
+            ("put", "k", {"a": 1}, None),
+            ("put", "k", None, None),
+            ("removed", "k", None, None),
             ("put", "t", 1, None),
         ]
         assert [event.revision for event in found[:2]] == revisions
@@ -88,7 +90,10 @@ async def test_replaced_values_are_included_on_request(m: Map, port: LocalPort) 
         await m.put("k", 2, ttl=0.5)
         port.group.advance(1000)
         assert brief(await received(events, 4)) == [
-            ("put", "k", 1, 0), ("removed", "k", None, 1), ("put", "k", 2, None), ("expired", "k", None, 2),
+            ("put", "k", 1, 0),
+            ("removed", "k", None, 1),
+            ("put", "k", 2, None),
+            ("expired", "k", None, 2),
         ]
 
 

@@ -65,7 +65,8 @@ async def test_a_single_value_is_not_taken_apart_where_many_are_expected(port: L
         with pytest.raises(TypeError, match="put_many takes pairs of a key and a value, not"):
             await of.put_many(wrong)
     calls: list[Any] = [
-        Log(port, "", "l").append_many, WorkQueue(port, "", "w").submit_many,
+        Log(port, "", "l").append_many,
+        WorkQueue(port, "", "w").submit_many,
         lambda value: of.replace_values("k", value),
     ]
     for call in calls:
@@ -181,10 +182,13 @@ async def test_a_watch_lists_and_then_tells_each_value(port: LocalPort) -> None:
 
     async with of.watch("a", initial=True) as one, of.watch(prefix="a", initial=True) as several:
         assert [brief(await anext(one)) for _ in range(2)] == [
-            ("listed", "a", 1, None), ("listed", "a", 2, None)
+            ("listed", "a", 1, None),
+            ("listed", "a", 2, None),
         ]
         assert {brief(await anext(several)) for _ in range(3)} == {
-            ("listed", "a", 1, None), ("listed", "a", 2, None), ("listed", "ab", 3, None)
+            ("listed", "a", 1, None),
+            ("listed", "a", 2, None),
+            ("listed", "ab", 3, None),
         }
         await of.put("ab", 5)
         await of.remove("a", 1)
@@ -200,8 +204,25 @@ async def test_a_watch_lists_and_then_tells_each_value(port: LocalPort) -> None:
 
 
 def test_places_keep_the_order_of_keys_and_none_begins_another() -> None:
-    keys: list[Any] = [0, 1, 255, 256, -1, b"", b"\x00", b"\x00\x00", b"\x00\x01", b"\x01", b"a", "", "a",
-                       "a\x00", "a\x00b", "a\x01", "ab"]
+    keys: list[Any] = [
+        0,
+        1,
+        255,
+        256,
+        -1,
+        b"",
+        b"\x00",
+        b"\x00\x00",
+        b"\x00\x01",
+        b"\x01",
+        b"a",
+        "",
+        "a",
+        "a\x00",
+        "a\x00b",
+        "a\x01",
+        "ab",
+    ]
     encoded = sorted(map(encode_key, keys))
     places = [place(key) for key in encoded]
     assert places == sorted(places)
@@ -228,9 +249,19 @@ async def test_only_keys_and_values_are_taken(port: LocalPort) -> None:
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (99, [b"x"], b""), (Op.PUT, [], b""), (Op.PUT, [b"x"], b"x"), (Op.PUT, [b"", 1], b"x"),
-    (Op.PUT, [b"x", 2], b"x"), (Op.PUT, ["x", 1], b"x"), (Op.REMOVE, [b"x"], b""), (Op.REMOVE, [], b"x"),
-    (Op.REPLACE, [], b""), (Op.REPLACE, [b"x", 1], b""), (Op.REPLACE, [b"x"], b"x"), (Op.CLEAR, [1], b""),
+    (0, [], b""),
+    (99, [b"x"], b""),
+    (Op.PUT, [], b""),
+    (Op.PUT, [b"x"], b"x"),
+    (Op.PUT, [b"", 1], b"x"),
+    (Op.PUT, [b"x", 2], b"x"),
+    (Op.PUT, ["x", 1], b"x"),
+    (Op.REMOVE, [b"x"], b""),
+    (Op.REMOVE, [], b"x"),
+    (Op.REPLACE, [], b""),
+    (Op.REPLACE, [b"x", 1], b""),
+    (Op.REPLACE, [b"x"], b"x"),
+    (Op.CLEAR, [1], b""),
 ]
 
 
@@ -245,10 +276,20 @@ def test_a_malformed_command_is_refused_with_a_text(op: int, args: list[Any], bo
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (99, []), (QueryOp.VALUES, []), (QueryOp.VALUES, [b"x", b"", 0]),
-     (QueryOp.VALUES, [b"x", b"1", 1]), (QueryOp.VALUES, [b"x", b""]), (QueryOp.COUNT, ["x"]),
-     (QueryOp.COUNT, [b"x", 1]), (QueryOp.CONTAINS, [b"x"]), (QueryOp.SIZE, [1]),
-     (QueryOp.PAGE, [None, 1, True]), (QueryOp.KEYS, [b"", 1001, True])],
+    [
+        (0, []),
+        (99, []),
+        (QueryOp.VALUES, []),
+        (QueryOp.VALUES, [b"x", b"", 0]),
+        (QueryOp.VALUES, [b"x", b"1", 1]),
+        (QueryOp.VALUES, [b"x", b""]),
+        (QueryOp.COUNT, ["x"]),
+        (QueryOp.COUNT, [b"x", 1]),
+        (QueryOp.CONTAINS, [b"x"]),
+        (QueryOp.SIZE, [1]),
+        (QueryOp.PAGE, [None, 1, True]),
+        (QueryOp.KEYS, [b"", 1001, True]),
+    ],
 )
 def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()

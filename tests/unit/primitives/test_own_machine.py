@@ -182,42 +182,60 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     CLASSES.update(before)
 
 
-@pytest.mark.parametrize(("head", "line", "problem"), [
-    ("import time", "return time.time()", "self.now_ms is the replicated time"),
-    ("from datetime import datetime as d", "return d.now()", "datetime.datetime.now differs"),
-    ("from random import random", "return random()", "as an argument of the command"),
-    ("import random\ndef roll(): return random.randrange(6)", "return roll()", "random.randrange differs"),
-    ("import math", "return math.sin(1.0)", "last digits"),
-    ("", "return list({1, 2})", "use sorted"),
-    ("", "return hash('x')", r"hash\(\) differs"),
-    ("n = 0", "global n", "not in the global n"),
-    ("", "exit(1)", r"exit\(\) .* reaches outside of the machine"),
-    ("", "raise SystemExit(1)", "SystemExit would end every node: raise quorate.CommandRefused"),
-    ("", "found = [id for id in (1, 2)]; return id(found)", r"id\(\) differs"),
-    ("", "def inner(id): return id\n    return id(self)", r"id\(\) differs"),
-    ("import time", "def inner(time): return time\n    return time.time()", "self.now_ms is"),
-    ("from datetime import datetime", "return datetime.fromtimestamp(self.now_ms / 1000)", "self.now_ms is"),
-])
+@pytest.mark.parametrize(
+    ("head", "line", "problem"),
+    [
+        ("import time", "return time.time()", "self.now_ms is the replicated time"),
+        ("from datetime import datetime as d", "return d.now()", "datetime.datetime.now differs"),
+        ("from random import random", "return random()", "as an argument of the command"),
+        (
+            "import random\ndef roll(): return random.randrange(6)",
+            "return roll()",
+            "random.randrange differs",
+        ),
+        ("import math", "return math.sin(1.0)", "last digits"),
+        ("", "return list({1, 2})", "use sorted"),
+        ("", "return hash('x')", r"hash\(\) differs"),
+        ("n = 0", "global n", "not in the global n"),
+        ("", "exit(1)", r"exit\(\) .* reaches outside of the machine"),
+        ("", "raise SystemExit(1)", "SystemExit would end every node: raise quorate.CommandRefused"),
+        ("", "found = [id for id in (1, 2)]; return id(found)", r"id\(\) differs"),
+        ("", "def inner(id): return id\n    return id(self)", r"id\(\) differs"),
+        ("import time", "def inner(time): return time\n    return time.time()", "self.now_ms is"),
+        (
+            "from datetime import datetime",
+            "return datetime.fromtimestamp(self.now_ms / 1000)",
+            "self.now_ms is",
+        ),
+    ],
+)
 def test_a_node_refuses_what_would_make_replicas_differ(module, head: str, line: str, problem: str) -> None:
     with pytest.raises(BadMachine, match=problem) as caught:
         module("refused", f"@quorate.command\ndef run(self):\n    {line}\n", head)
     assert "refused.py, line " in str(caught.value)
 
 
-@pytest.mark.parametrize(("head", "line", "result"), [
-    ("", "def given(id, *, input=1): return [id, input]\n    return given(7)", [7, 1]),
-    ("class Key:\n    def __hash__(self): return hash('a')", "return len({Key()})", 1),
-    ("", "hash = 5; return [hash, *(vars for vars in (1, 2))]", [5, 1, 2]),
-    ("", "return (lambda id: id + 1)(1)", 2),
-    ("", "for id, _ in [(1, 2)]: pass\n    return id", 1),
-    ("", "match [4, 5]:\n        case [id, *vars]: return [id, vars]", [4, [5]]),
-    ("import time\ndef part(time): return time.real", "return part(5)", 5),
-    ("from typing import NamedTuple\nclass Order(NamedTuple):\n    id: int", "return Order(5).id", 5),
-    ("def open(seat): return [seat]", "return open('A1')", ["A1"]),
-    ("from pathlib import Path", "def size(path: Path) -> Path: return len(path)\n    return size('ab')", 2),
-    ("from datetime import UTC, datetime", "return datetime.fromtimestamp(self.now_ms, UTC).year", 1970),
-    ("from datetime import UTC, datetime as d", "return d.fromtimestamp(self.now_ms, tz=UTC).year", 1970),
-])
+@pytest.mark.parametrize(
+    ("head", "line", "result"),
+    [
+        ("", "def given(id, *, input=1): return [id, input]\n    return given(7)", [7, 1]),
+        ("class Key:\n    def __hash__(self): return hash('a')", "return len({Key()})", 1),
+        ("", "hash = 5; return [hash, *(vars for vars in (1, 2))]", [5, 1, 2]),
+        ("", "return (lambda id: id + 1)(1)", 2),
+        ("", "for id, _ in [(1, 2)]: pass\n    return id", 1),
+        ("", "match [4, 5]:\n        case [id, *vars]: return [id, vars]", [4, [5]]),
+        ("import time\ndef part(time): return time.real", "return part(5)", 5),
+        ("from typing import NamedTuple\nclass Order(NamedTuple):\n    id: int", "return Order(5).id", 5),
+        ("def open(seat): return [seat]", "return open('A1')", ["A1"]),
+        (
+            "from pathlib import Path",
+            "def size(path: Path) -> Path: return len(path)\n    return size('ab')",
+            2,
+        ),
+        ("from datetime import UTC, datetime", "return datetime.fromtimestamp(self.now_ms, UTC).year", 1970),
+        ("from datetime import UTC, datetime as d", "return d.fromtimestamp(self.now_ms, tz=UTC).year", 1970),
+    ],
+)
 def test_a_machine_may_use_names_of_built_in_functions_and_modules(module, head, line, result) -> None:
     module("named", f"@quorate.command\ndef run(self):\n    {line}\n", head)
     assert quorate.testing.TestedMachine(CLASSES["Named", 1]).call("run") == result
@@ -228,20 +246,27 @@ def test_harmless_code_loads_and_the_clock_may_be_used_outside_of_the_machine(mo
         "import math, time\nfrom datetime import datetime, timedelta\n"
         "def now(): return time.time()\nSTARTED = now()"
     )
-    names = module("harmless", """
+    names = module(
+        "harmless",
+        """
         @quorate.command
         def run(self, day: str) -> object:
             return sorted({1, 2}), math.floor(2.5), datetime.fromisoformat(day) + timedelta(days=1)
-    """, head)
+    """,
+        head,
+    )
     assert names == ["Harmless"]
 
 
-@pytest.mark.parametrize(("body", "reason"), [
-    ("while True: pass", f"more than {STEPS_MAX:,}".replace(",", "")),
-    ("return self.run()", "more than 100 calls inside one another"),
-    ("return [x for x in (1, 2) for _ in iter(int, 1)]", "more than"),
-    ("for one in set(self.rows): self.rows.pop(one)", "a loop over a set"),
-])
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        ("while True: pass", f"more than {STEPS_MAX:,}".replace(",", "")),
+        ("return self.run()", "more than 100 calls inside one another"),
+        ("return [x for x in (1, 2) for _ in iter(int, 1)]", "more than"),
+        ("for one in set(self.rows): self.rows.pop(one)", "a loop over a set"),
+    ],
+)
 def test_a_call_without_end_is_stopped_in_the_same_place_everywhere(module, body: str, reason: str) -> None:
     module("endless", f"@quorate.command\ndef run(self):\n    {body}\n")
     endless = quorate.testing.TestedMachine.__new__(quorate.testing.TestedMachine)
@@ -254,39 +279,51 @@ def test_a_call_without_end_is_stopped_in_the_same_place_everywhere(module, body
         endless.call("run")
 
 
-@pytest.mark.parametrize(("body", "result"), [
-    ("return list(seen)", ["a", "b", "c"]),
-    ("return ','.join(seen)", "a,b,c"),
-    ("return [*seen]", ["a", "b", "c"]),
-    ("first, *_ = seen; return first", "a"),
-    ("return next(iter(seen))", "a"),
-    ("return seen.pop() + seen.pop() + str(len(seen))", "ab1"),
-    ("found = ['z']; found.extend(seen); return found", ["z", "a", "b", "c"]),
-    ("return [item for _, item in enumerate(seen)]", ["a", "b", "c"]),
-    ("mixed = {1, 'x', 0}; return list(map(str, mixed))", ["0", "1", "x"]),
-    ("return [].pop", None),
-    ("rows = [1, 2]; return rows.pop()", 2),
-    ("self.rows['x'] = 1; return self.rows.pop('x')", 1),
-    ("return list(filter(None, seen))", ["a", "b", "c"]),
-    ("return f'{seen} {[seen]!r:.8}'", "{'a', 'b', 'c'} [{'a', '"),
-    ("return str(seen) + repr({'x': frozenset(seen)})", "{'a', 'b', 'c'}{'x': frozenset({'a', 'b', 'c'})}"),
-    ("return '%s' % seen + '{}'.format(seen)", "{'a', 'b', 'c'}{'a', 'b', 'c'}"),
-    ("found = ['z']; found += seen; return found", ["z", "a", "b", "c"]),
-    ("found = ['z']; found[:0] = seen; return found", ["a", "b", "c", "z"]),
-    ("def each(): yield from seen\n    return list(each())", ["a", "b", "c"]),
-    ("return [first for first, _ in [{'y', 'x'}]]", ["x"]),
-    ("(first, _), _ = {'y', 'x'}, 1; return first", "x"),
-    ("found = {}; found.update({('b', 1), ('a', 1)}); return list(found)", ["a", "b"]),
-    ("return list(dict({('b', 1), ('a', 1)}))", ["a", "b"]),
-    ("import itertools; return list(itertools.chain(seen, 'z'))", ["a", "b", "c", "z"]),
-    ("from collections import deque; found = deque('z'); found.extend(seen); return list(found)",
-     ["z", "a", "b", "c"]),
-    ("from collections import Counter; return list(Counter(seen))", ["a", "b", "c"]),
-    ("pairs = {frozenset('ab'), frozenset('bc')}; return [sorted(pair) for pair in list(pairs)]",
-     [["a", "b"], ["b", "c"]]),
-    ("found = [0.5]; found += {17, 8, 9}; return found + list(filter(None, {17, 8, 9}))",
-     [0.5, 8, 9, 17, 8, 9, 17]),
-])
+@pytest.mark.parametrize(
+    ("body", "result"),
+    [
+        ("return list(seen)", ["a", "b", "c"]),
+        ("return ','.join(seen)", "a,b,c"),
+        ("return [*seen]", ["a", "b", "c"]),
+        ("first, *_ = seen; return first", "a"),
+        ("return next(iter(seen))", "a"),
+        ("return seen.pop() + seen.pop() + str(len(seen))", "ab1"),
+        ("found = ['z']; found.extend(seen); return found", ["z", "a", "b", "c"]),
+        ("return [item for _, item in enumerate(seen)]", ["a", "b", "c"]),
+        ("mixed = {1, 'x', 0}; return list(map(str, mixed))", ["0", "1", "x"]),
+        ("return [].pop", None),
+        ("rows = [1, 2]; return rows.pop()", 2),
+        ("self.rows['x'] = 1; return self.rows.pop('x')", 1),
+        ("return list(filter(None, seen))", ["a", "b", "c"]),
+        ("return f'{seen} {[seen]!r:.8}'", "{'a', 'b', 'c'} [{'a', '"),
+        (
+            "return str(seen) + repr({'x': frozenset(seen)})",
+            "{'a', 'b', 'c'}{'x': frozenset({'a', 'b', 'c'})}",
+        ),
+        ("return '%s' % seen + '{}'.format(seen)", "{'a', 'b', 'c'}{'a', 'b', 'c'}"),
+        ("found = ['z']; found += seen; return found", ["z", "a", "b", "c"]),
+        ("found = ['z']; found[:0] = seen; return found", ["a", "b", "c", "z"]),
+        ("def each(): yield from seen\n    return list(each())", ["a", "b", "c"]),
+        ("return [first for first, _ in [{'y', 'x'}]]", ["x"]),
+        ("(first, _), _ = {'y', 'x'}, 1; return first", "x"),
+        ("found = {}; found.update({('b', 1), ('a', 1)}); return list(found)", ["a", "b"]),
+        ("return list(dict({('b', 1), ('a', 1)}))", ["a", "b"]),
+        ("import itertools; return list(itertools.chain(seen, 'z'))", ["a", "b", "c", "z"]),
+        (
+            "from collections import deque; found = deque('z'); found.extend(seen); return list(found)",
+            ["z", "a", "b", "c"],
+        ),
+        ("from collections import Counter; return list(Counter(seen))", ["a", "b", "c"]),
+        (
+            "pairs = {frozenset('ab'), frozenset('bc')}; return [sorted(pair) for pair in list(pairs)]",
+            [["a", "b"], ["b", "c"]],
+        ),
+        (
+            "found = [0.5]; found += {17, 8, 9}; return found + list(filter(None, {17, 8, 9}))",
+            [0.5, 8, 9, 17, 8, 9, 17],
+        ),
+    ],
+)
 def test_sets_have_the_same_order_on_all_replicas(module, body: str, result: object) -> None:
     """Their own order depends on the hash seed of the process, which a test with two replicas cannot show."""
     module("sets", f"@quorate.command\ndef run(self):\n    seen = {{'b', 'c', 'a'}}\n    {body}\n")
@@ -298,17 +335,34 @@ def test_sets_have_the_same_order_on_all_replicas(module, body: str, result: obj
         assert sets.call("run") == result
 
 
-@pytest.mark.parametrize("body", [
-    "return len('-' * n)", "return len(n * [0])", "text = '-'; text *= n", "return 7 ** n > 0",
-    "return pow(7, n) > 0", "return 1 << n > 0", "return sum(range(n))",
-    "return len(list(range(0, -n, -1)))", "return len(bytes(n))", "return len('-'.ljust(n))",
-    "self.rows['a'] = 3; self.rows['a'] **= n",
-    "return len(f'{1:>{n}}')", "return len(f'{1.5:.{n}f}')", "return len(format(1, f'>{n}'))",
-    "return len('{:>{}}'.format(1, n))", "return len('{:{size}}'.format(1, size=n))",
-    "return len('%*d' % (n, 1))", "return len('%.*f' % (n, 1))",
-    "return len((1).to_bytes(n, 'big'))", "return len('\\t'.expandtabs(n))", "return len([*range(n)])",
-    "rows = []; rows.extend(range(n))", "return len(dict.fromkeys(range(n)))",
-])
+@pytest.mark.parametrize(
+    "body",
+    [
+        "return len('-' * n)",
+        "return len(n * [0])",
+        "text = '-'; text *= n",
+        "return 7 ** n > 0",
+        "return pow(7, n) > 0",
+        "return 1 << n > 0",
+        "return sum(range(n))",
+        "return len(list(range(0, -n, -1)))",
+        "return len(bytes(n))",
+        "return len('-'.ljust(n))",
+        "self.rows['a'] = 3; self.rows['a'] **= n",
+        "return len(f'{1:>{n}}')",
+        "return len(f'{1.5:.{n}f}')",
+        "return len(format(1, f'>{n}'))",
+        "return len('{:>{}}'.format(1, n))",
+        "return len('{:{size}}'.format(1, size=n))",
+        "return len('%*d' % (n, 1))",
+        "return len('%.*f' % (n, 1))",
+        "return len((1).to_bytes(n, 'big'))",
+        "return len('\\t'.expandtabs(n))",
+        "return len([*range(n)])",
+        "rows = []; rows.extend(range(n))",
+        "return len(dict.fromkeys(range(n)))",
+    ],
+)
 def test_a_huge_argument_stops_the_call_and_not_the_node(module, body: str) -> None:
     module("huge", f"@quorate.command\ndef run(self, n):\n    {body}\n")
     huge = quorate.testing.TestedMachine(CLASSES["Huge", 1])
@@ -436,33 +490,43 @@ def test_state_in_attributes_is_warned_of(module) -> None:
         module("totals", "total = 0\n@quorate.command\ndef run(self):\n    self.total += 1\n")
 
 
-@pytest.mark.parametrize(("head", "body", "name"), [
-    ("SEEN = {}", "SEEN['a'] = 1", "SEEN"),
-    ("from collections import deque\nSEEN = deque()", "SEEN.append(1)", "SEEN"),
-    ("SEEN = {1: 1}\ndef forget(): del SEEN[1]", "forget()", "SEEN"),
-    ("", "self.seen['a'] = 1", "self.seen"),
-    ("", "Kept.seen.setdefault('a', 1)", "Kept.seen"),
-    ("", "def count(seen=[]): seen.append(1)\n    count()", "seen"),
-    ("", "def count(*, seen={}): seen['a'] = 1\n    count()", "seen"),
-])
+@pytest.mark.parametrize(
+    ("head", "body", "name"),
+    [
+        ("SEEN = {}", "SEEN['a'] = 1", "SEEN"),
+        ("from collections import deque\nSEEN = deque()", "SEEN.append(1)", "SEEN"),
+        ("SEEN = {1: 1}\ndef forget(): del SEEN[1]", "forget()", "SEEN"),
+        ("", "self.seen['a'] = 1", "self.seen"),
+        ("", "Kept.seen.setdefault('a', 1)", "Kept.seen"),
+        ("", "def count(seen=[]): seen.append(1)\n    count()", "seen"),
+        ("", "def count(*, seen={}): seen['a'] = 1\n    count()", "seen"),
+    ],
+)
 def test_state_outside_of_tables_is_warned_of(module, head: str, body: str, name: str) -> None:
     """A test does not show it, as both of its replicas have the same objects. Nodes lose it one by one."""
     with pytest.warns(UserWarning, match=rf"^{name} is forgotten when the node restarts, .*StateTable"):
         module("kept", f"seen = {{}}\n@quorate.command\ndef run(self):\n    {body}\n", head)
 
 
-@pytest.mark.parametrize("line", [
-    "self.rows['a'].append(1)", "self.rows['a']['b'] = 1", "self.rows['a']['b']['c'] += 1",
-    "self.rows.get('a').update(b=1)", "del self.rows['a'][0]",
-])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "self.rows['a'].append(1)",
+        "self.rows['a']['b'] = 1",
+        "self.rows['a']['b']['c'] += 1",
+        "self.rows.get('a').update(b=1)",
+        "del self.rows['a'][0]",
+    ],
+)
 def test_a_change_of_what_a_table_gave_is_warned_of(module, line: str) -> None:
     with pytest.warns(UserWarning, match="is a copy, and the table does not change .*: set the row anew"):
         module("copied", f"@quorate.command\ndef run(self):\n    {line}\n")
 
 
-@pytest.mark.parametrize(("power", "is_warned_of"), [
-    ("x ** 0.5", True), ("x ** -0.5", True), ("x ** (1 / 3)", True), ("x ** 2", False), ("x ** 2.0", False),
-])
+@pytest.mark.parametrize(
+    ("power", "is_warned_of"),
+    [("x ** 0.5", True), ("x ** -0.5", True), ("x ** (1 / 3)", True), ("x ** 2", False), ("x ** 2.0", False)],
+)
 def test_a_root_that_depends_on_the_processor_is_warned_of(module, power: str, is_warned_of: bool) -> None:
     with pytest.warns(UserWarning, match="differs in its last digits") if is_warned_of else nullcontext():
         module("powers", f"@quorate.command\ndef run(self, x):\n    return {power}\n")
@@ -476,7 +540,9 @@ def test_a_machine_that_is_set_up_by_init_is_refused_with_its_line(module) -> No
 
 
 def test_variables_and_constants_are_not_warned_of(module) -> None:
-    module("calm", """
+    module(
+        "calm",
+        """
         prices = {"a": 1}
         @quorate.command
         def run(self, seen=()):
@@ -488,7 +554,9 @@ def test_variables_and_constants_are_not_warned_of(module) -> None:
             self.rows["b"] += [2]
             self.rows["c"] = self.rows["b"].pop()
             return [NAMES[0], self.rows.pop("a")]
-    """, head="SEEN = {}\nNAMES = ['a']")
+    """,
+        head="SEEN = {}\nNAMES = ['a']",
+    )
 
 
 def test_other_modules_of_the_project_are_searched_and_warned_of(tmp_path, module, monkeypatch) -> None:
@@ -517,13 +585,16 @@ def test_a_syntax_error_names_its_line(module) -> None:
         module("broken", "total = (1\n")
 
 
-@pytest.mark.parametrize(("line", "reason"), [
-    ("self.rows['a'] = (1, 2)", ": the value is of type tuple, .*convert it"),
-    ("self.rows['a'] = 'x' * 2_000_000", ": a value of 2000005 bytes"),
-    ("self.after(0, self.run)", ": seconds is above 0"),
-    ("self.after(1, print)", ": after.. takes a method of this machine"),
-    ("raise ValueError(object())", "$"),
-])
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("self.rows['a'] = (1, 2)", ": the value is of type tuple, .*convert it"),
+        ("self.rows['a'] = 'x' * 2_000_000", ": a value of 2000005 bytes"),
+        ("self.after(0, self.run)", ": seconds is above 0"),
+        ("self.after(1, print)", ": after.. takes a method of this machine"),
+        ("raise ValueError(object())", "$"),
+    ],
+)
 def test_the_caller_learns_what_was_wrong_with_a_key_or_value(module, line: str, reason: str) -> None:
     module("wrong", f"@quorate.command\ndef run(self):\n    {line}\n")
     with pytest.raises(QuorateError, match=rf"\w+ in Wrong\.run, line 8{reason}"):
@@ -696,7 +767,11 @@ def test_a_call_that_names_another_class_or_only_a_version_is_refused() -> None:
     for name, version in (("Other", 7), ("", 7), ("Other", 0)):
         with pytest.raises(ConfigMismatch, match="of the class Auction"):
             caller._send(
-                "bid", auction._primitive, MachineMachine.TYPE, 1, [name, version, "bid"],
+                "bid",
+                auction._primitive,
+                MachineMachine.TYPE,
+                1,
+                [name, version, "bid"],
                 encode_value(["vase", 5]),
             )
     assert auction.ask("items") == []

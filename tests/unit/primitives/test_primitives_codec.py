@@ -45,8 +45,13 @@ from quorate.primitives.wire.unreadable import Unreadable
 
 ZONES = st.integers(-14 * 60, 14 * 60).map(lambda minutes: timezone(timedelta(minutes=minutes)))
 SCALARS = (
-    st.none() | st.booleans() | st.integers(INT_MIN, INT_MAX) | st.floats(allow_nan=False)
-    | st.text(st.characters(exclude_categories=["Cs"])) | st.binary() | st.datetimes(timezones=ZONES)
+    st.none()
+    | st.booleans()
+    | st.integers(INT_MIN, INT_MAX)
+    | st.floats(allow_nan=False)
+    | st.text(st.characters(exclude_categories=["Cs"]))
+    | st.binary()
+    | st.datetimes(timezones=ZONES)
 )
 TEXT = st.text(st.characters(exclude_categories=["Cs"]), max_size=8)
 VALUES = st.recursive(
@@ -122,10 +127,20 @@ def test_the_canonical_form_has_the_keys_of_dicts_in_order(value: Any) -> None:
     assert canonical(encode_value(value)) == dumps(value, canonical=True)
 
 
-@pytest.mark.parametrize("data", [
-    b"", b"\xa2", b"\xa2\x61b\x01\x61a", b"\xa2\x61b\x01\x61a\x02x", b"\xbb" + b"\xff" * 9, b"\xbf\xa2\xff",
-    b"\x82\xa2", b"\x81" * 30 + b"\xa2\x61b\x01\x61a\x02", b"\xa2\x61b\x01\x61a\x5a\xff\xff",
-])
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"",
+        b"\xa2",
+        b"\xa2\x61b\x01\x61a",
+        b"\xa2\x61b\x01\x61a\x02x",
+        b"\xbb" + b"\xff" * 9,
+        b"\xbf\xa2\xff",
+        b"\x82\xa2",
+        b"\x81" * 30 + b"\xa2\x61b\x01\x61a\x02",
+        b"\xa2\x61b\x01\x61a\x5a\xff\xff",
+    ],
+)
 def test_bytes_without_a_canonical_form_stay_as_they_are(data: bytes) -> None:
     assert canonical(data) == data
 
@@ -437,7 +452,9 @@ def test_names_are_nfc_bounded_and_without_control_characters() -> None:
 
 EDGES = [sign * (1 << bits) + by for sign in (1, -1) for bits in (0, 8, 16, 32, 62) for by in (-2, -1, 0, 1)]
 FLAT = st.lists(
-    st.booleans() | st.integers(-30, 30) | st.sampled_from([*EDGES, INT_MIN, INT_MAX, (1 << 64) - 1])
+    st.booleans()
+    | st.integers(-30, 30)
+    | st.sampled_from([*EDGES, INT_MIN, INT_MAX, (1 << 64) - 1])
     | st.sampled_from([0, 1, 23, 24, 255, 256, 300]).map(bytes),
     max_size=25,
 )

@@ -42,8 +42,11 @@ async def test_a_watch_reports_the_changes_of_a_value(port: LocalPort) -> None:
         await value.set("z")
         await value.unset()
         assert await received(events, 5) == [
-            ("put", None, "x", "before"), ("put", None, "y", "x"), ("expired", None, None, "y"),
-            ("put", None, "z", None), ("removed", None, None, "z"),
+            ("put", None, "x", "before"),
+            ("put", None, "y", "x"),
+            ("expired", None, None, "y"),
+            ("put", None, "z", None),
+            ("removed", None, None, "z"),
         ]
 
 
@@ -58,8 +61,13 @@ async def test_a_watch_reports_the_changes_of_a_set(port: LocalPort, pinned: boo
         await of.add("short", ttl=1)
         port.group.advance(2000)
         assert sorted(await received(events, 4), key=repr) == sorted(
-            [("put", 1, None, None), ("removed", "before", None, None), ("put", "short", None, None),
-             ("expired", "short", None, None)], key=repr,
+            [
+                ("put", 1, None, None),
+                ("removed", "before", None, None),
+                ("put", "short", None, None),
+                ("expired", "short", None, None),
+            ],
+            key=repr,
         )
     async with of.watch("x") as events:
         await of.add_all(["w", "x", "y"])
@@ -81,8 +89,11 @@ async def test_a_watch_reports_the_changes_of_a_queue_with_indexes(
         port.open()
         await queue.clear()
         assert await received(events, 5) == [
-            ("removed", 0, None, "a"), ("put", 2, "c", None), ("removed", 1, None, "b"),
-            ("put", 1, "b", None), ("cleared", None, None, None),
+            ("removed", 0, None, "a"),
+            ("put", 2, "c", None),
+            ("removed", 1, None, "b"),
+            ("put", 1, "b", None),
+            ("cleared", None, None, None),
         ]
 
 
@@ -134,7 +145,14 @@ async def test_each_change_of_leadership_is_observed_once_and_in_order(
         await trio.sleep(5)
     leaders = [(one.leader.data, one.term) if one.leader else None for one in seen]
     assert leaders[:8] == [
-        None, (0, terms[0]), None, (1, terms[1]), None, (2, terms[2]), None, ("last", terms[3]),
+        None,
+        (0, terms[0]),
+        None,
+        (1, terms[1]),
+        None,
+        (2, terms[2]),
+        None,
+        ("last", terms[3]),
     ]
     assert leaders[8] is not None
     assert leaders[8][0] == "next"

@@ -41,7 +41,6 @@ class OneQueue(OnePrimitive):
         return [row[8:] for _, row in page]
 
 
-
 @pytest.fixture
 def one() -> OneQueue:
     return OneQueue()
@@ -228,9 +227,19 @@ def test_too_many_takers_are_refused(one: OneQueue, monkeypatch: pytest.MonkeyPa
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [], b""), (Op.OFFER, [], b""), (Op.OFFER, [1], b"x"), (Op.OFFER_MANY, [1], b"xy"),
-    (Op.OFFER_MANY, [0, 1], b"x"), (Op.OFFER_MANY, [None], b"x"), (Op.OFFER_MANY, [-1, 2], b"x"),
-    (Op.POLL, [1], b""), (Op.POLL, [], b"x"), (Op.TAKE, [1], b""), (Op.TAKE, [], b"x"), (Op.CLEAR, [1], b""),
+    (0, [], b""),
+    (9, [], b""),
+    (Op.OFFER, [], b""),
+    (Op.OFFER, [1], b"x"),
+    (Op.OFFER_MANY, [1], b"xy"),
+    (Op.OFFER_MANY, [0, 1], b"x"),
+    (Op.OFFER_MANY, [None], b"x"),
+    (Op.OFFER_MANY, [-1, 2], b"x"),
+    (Op.POLL, [1], b""),
+    (Op.POLL, [], b"x"),
+    (Op.TAKE, [1], b""),
+    (Op.TAKE, [], b"x"),
+    (Op.CLEAR, [1], b""),
     (Op.CLEAR, [], b"x"),
 ]
 
@@ -253,9 +262,17 @@ def test_a_command_that_carries_too_much_is_refused(one: OneQueue) -> None:
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (9, []), (QueryOp.PEEK, [1]), (QueryOp.SIZE, [1]), (QueryOp.PAGE, []),
-     (QueryOp.PAGE, [b"x", 1, True]), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, [b"", 1, 1]),
-     (QueryOp.PAGE, [None, 1, True])],
+    [
+        (0, []),
+        (9, []),
+        (QueryOp.PEEK, [1]),
+        (QueryOp.SIZE, [1]),
+        (QueryOp.PAGE, []),
+        (QueryOp.PAGE, [b"x", 1, True]),
+        (QueryOp.PAGE, [b"", 0, True]),
+        (QueryOp.PAGE, [b"", 1, 1]),
+        (QueryOp.PAGE, [None, 1, True]),
+    ],
 )
 def test_a_malformed_query_is_refused(one: OneQueue, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

@@ -94,10 +94,18 @@ async def test_a_writer_that_gives_up_lets_the_readers_behind_it_pass(pair: Pair
         assert await grant.release()
 
 
-@pytest.mark.parametrize(("op", "args", "body"), [
-    (0, [True], b""), (5, [True], b""), (Op.READ, [], b""), (Op.READ, [1], b""), (Op.WRITE, [True], b"x"),
-    (Op.RELEASE, [True], b""), (Op.DOWNGRADE, [None], b""),
-])
+@pytest.mark.parametrize(
+    ("op", "args", "body"),
+    [
+        (0, [True], b""),
+        (5, [True], b""),
+        (Op.READ, [], b""),
+        (Op.READ, [1], b""),
+        (Op.WRITE, [True], b"x"),
+        (Op.RELEASE, [True], b""),
+        (Op.DOWNGRADE, [None], b""),
+    ],
+)
 def test_malformed_commands_are_refused(op: int, args: list[Any], body: bytes) -> None:
     one = OnePrimitive("l", ReadWriteLockMachine.TYPE)
     answer = one.do(one.creator, op, *args, body=body)

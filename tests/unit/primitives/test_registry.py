@@ -47,9 +47,9 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         yield f"the machine: class {cls}Machine in {folder}/machine.py"
     elif name != machine.NAME or not hasattr(machine, "OPERATIONS"):
         yield f'NAME = "{name}" and OPERATIONS: in {cls}Machine in {folder}/machine.py'
-    elif any(isinstance(node, ast.AsyncFunctionDef) for node in ast.walk(
-        ast.parse(text(f"{folder}/machine.py"))
-    )):
+    elif any(
+        isinstance(node, ast.AsyncFunctionDef) for node in ast.walk(ast.parse(text(f"{folder}/machine.py")))
+    ):
         yield f"a machine without async, which mypyc compiles: in {folder}/machine.py"
     handle = find(found.module, cls)
     if not (isinstance(handle, type) and issubclass(handle, Handle)):
@@ -102,8 +102,16 @@ def test_every_type_is_complete(found: PrimitiveType) -> None:
 def test_a_type_that_is_only_registered_lacks_everything() -> None:
     lacks = list(missing(PrimitiveType("high_water", "High-water marks.")))
     assert [lack.partition(":")[0] for lack in lacks] == [
-        "the machine", "the handle", "the export", "the typed opener", "the blocking class",
-        "the command group", "the workload", "the checker's model", "its operations", "its documentation",
+        "the machine",
+        "the handle",
+        "the export",
+        "the typed opener",
+        "the blocking class",
+        "the command group",
+        "the workload",
+        "the checker's model",
+        "its operations",
+        "its documentation",
     ]
     assert "class HighWater in primitives/types/high_water/handle.py" in lacks[1]
 

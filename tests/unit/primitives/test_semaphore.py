@@ -149,11 +149,20 @@ def test_a_smaller_semaphore_waits_for_releases_and_refuses_what_it_can_never_gr
     assert one.counts() == (9, 7, 0)
 
 
-@pytest.mark.parametrize(("op", "args", "body"), [
-    (0, [1], b""), (9, [1], b""), (Op.ACQUIRE, [], b""), (Op.ACQUIRE, [0], b""), (Op.ACQUIRE, [True], b""),
-    (Op.ACQUIRE, [1 << 63], b""), (Op.TRY_ACQUIRE, [1], b"x"), (Op.RESIZE, [0], b""),
-    (Op.RELEASE, ["1"], b""),
-])
+@pytest.mark.parametrize(
+    ("op", "args", "body"),
+    [
+        (0, [1], b""),
+        (9, [1], b""),
+        (Op.ACQUIRE, [], b""),
+        (Op.ACQUIRE, [0], b""),
+        (Op.ACQUIRE, [True], b""),
+        (Op.ACQUIRE, [1 << 63], b""),
+        (Op.TRY_ACQUIRE, [1], b"x"),
+        (Op.RESIZE, [0], b""),
+        (Op.RELEASE, ["1"], b""),
+    ],
+)
 def test_malformed_commands_are_refused(op: int, args: list[Any], body: bytes) -> None:
     one = OneSemaphore(1)
     answer = one.do(one.creator, op, *args, body=body)
@@ -228,7 +237,9 @@ async def test_a_block_is_cancelled_when_its_lease_is_lost(port: LocalPort) -> N
 async def test_a_handle_may_give_the_number_that_a_resize_has_set(port: LocalPort) -> None:
     await Semaphore(port, "", "s", permits=5).resize(2)
     for ask in (
-        lambda pool: pool.acquire(2), lambda pool: pool.counts(), lambda pool: pool.resize(2),
+        lambda pool: pool.acquire(2),
+        lambda pool: pool.counts(),
+        lambda pool: pool.resize(2),
         lambda pool: anext(aiter(pool.holders()), None),
     ):
         pool = Semaphore(port, "", "s", permits=2)

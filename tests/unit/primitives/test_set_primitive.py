@@ -113,12 +113,26 @@ async def test_a_second_opener_cannot_ask_for_other_partitions(port: LocalPort) 
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (9, [b"x"], b""), (Op.ADD, [], b""), (Op.ADD, [b""], b""), (Op.ADD, ["x"], b""),
-    (Op.ADD, [b"x"], b"x"), (Op.ADD, [b"x", -1], b""), (Op.ADD, [b"x", 0, 0], b""), (Op.REMOVE, [], b""),
-    (Op.REMOVE, [None], b""), (Op.REMOVE, [bytes(1026)], b""), (Op.ADD_ALL, [], b""),
-    (Op.ADD_ALL, [b"x"], b""), (Op.ADD_ALL, [0, 1], b""),
-    (Op.DISCARD_ALL, [0], b""), (Op.RETAIN, [], b""), (Op.RETAIN, [b""], b""),
-    (Op.RETAIN, [0, b""], b""), (Op.RETAIN, [b"", b"", b""], b""), (Op.CLEAR, [1], b""),
+    (0, [], b""),
+    (9, [b"x"], b""),
+    (Op.ADD, [], b""),
+    (Op.ADD, [b""], b""),
+    (Op.ADD, ["x"], b""),
+    (Op.ADD, [b"x"], b"x"),
+    (Op.ADD, [b"x", -1], b""),
+    (Op.ADD, [b"x", 0, 0], b""),
+    (Op.REMOVE, [], b""),
+    (Op.REMOVE, [None], b""),
+    (Op.REMOVE, [bytes(1026)], b""),
+    (Op.ADD_ALL, [], b""),
+    (Op.ADD_ALL, [b"x"], b""),
+    (Op.ADD_ALL, [0, 1], b""),
+    (Op.DISCARD_ALL, [0], b""),
+    (Op.RETAIN, [], b""),
+    (Op.RETAIN, [b""], b""),
+    (Op.RETAIN, [0, b""], b""),
+    (Op.RETAIN, [b"", b"", b""], b""),
+    (Op.CLEAR, [1], b""),
 ]
 
 
@@ -147,10 +161,18 @@ def test_a_command_of_too_many_elements_is_refused(op: int) -> None:
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (9, []), (QueryOp.CONTAINS, []), (QueryOp.CONTAINS, ["x"]), (QueryOp.SIZE, [1]),
-     (QueryOp.PAGE, []), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, [b"", 1001, True]),
-     (QueryOp.PAGE, ["", 1, True]),
-     (QueryOp.PAGE, [b"", 1, 1])],
+    [
+        (0, []),
+        (9, []),
+        (QueryOp.CONTAINS, []),
+        (QueryOp.CONTAINS, ["x"]),
+        (QueryOp.SIZE, [1]),
+        (QueryOp.PAGE, []),
+        (QueryOp.PAGE, [b"", 0, True]),
+        (QueryOp.PAGE, [b"", 1001, True]),
+        (QueryOp.PAGE, ["", 1, True]),
+        (QueryOp.PAGE, [b"", 1, 1]),
+    ],
 )
 def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()

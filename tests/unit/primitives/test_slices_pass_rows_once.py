@@ -94,7 +94,9 @@ def put_values(group: Group, who: Client, made: PrimitiveId, numbers: range) -> 
     ids=["map", "entries of a session", "queue", "counter map", "multimap", "values of a key"],
 )
 def test_no_slice_walks_over_the_rows_that_earlier_slices_removed(
-    machine: Machine, fill: Callable[[Group, Client, PrimitiveId, range], None], clear: int | None,
+    machine: Machine,
+    fill: Callable[[Group, Client, PrimitiveId, range], None],
+    clear: int | None,
     args: list[object],
 ) -> None:
     rows = DeletedRows()

@@ -63,8 +63,12 @@ async def test_a_sorted_map_answers_like_a_sorted_list(port: LocalPort, partitio
             return order[place] if 0 <= place < len(order) else None
 
         neighbours = {
-            "first": at(0), "last": at(len(order) - 1), "floor": at(high - 1), "ceiling": at(low),
-            "lower": at(low - 1), "higher": at(high),
+            "first": at(0),
+            "last": at(len(order) - 1),
+            "floor": at(high - 1),
+            "ceiling": at(low),
+            "lower": at(low - 1),
+            "higher": at(high),
         }
         for name, found in neighbours.items():
             args = () if name in ("first", "last") else (key,)

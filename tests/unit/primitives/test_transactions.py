@@ -43,8 +43,11 @@ async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> N
     before = shop.group_of_raft.applier.revision
     async with audit.watch() as entries, shipping.watch() as tasks:
         assert await shop.transact(
-            (stock.add, -1), step(shipping.submit, "order", priority=3), (audit.append, "sold"),
-            (audit.append, "twice"), (stock.get,),
+            (stock.add, -1),
+            step(shipping.submit, "order", priority=3),
+            (audit.append, "sold"),
+            (audit.append, "twice"),
+            (stock.get,),
         ) == (4, 1, 0, 1, 4)
         events = [await anext(tasks), await anext(entries), await anext(entries)]
     assert [event.value for event in events] == ["order", "sold", "twice"]
@@ -56,7 +59,8 @@ async def test_an_argument_that_is_no_step_gets_the_remedy_for_its_mistake(shop:
     stock = shop.counter("stock")
     call = stock.add(1)
     for wrong, remedy in [
-        (stock.add, "in parentheses$"), (call, "do not call the method$"),
+        (stock.add, "in parentheses$"),
+        (call, "do not call the method$"),
         (await stock.add(1), "has taken effect by itself$"),
     ]:
         with pytest.raises(TypeError, match=remedy):
@@ -99,8 +103,10 @@ async def test_a_condition_that_is_not_met_undoes_the_steps_before_it(shop: Shop
 async def test_the_error_of_a_step_is_the_cause(shop: Shop) -> None:
     stock, prices, full = shop.counter("stock"), shop.map("prices"), shop.queue("full", capacity=1)
     for failing, kind in [
-        ((stock.add, 2**63 - 1), quorate.OverflowRefused), ((prices.increment, "a"), TypeError),
-        ((full.offer, 2), quorate.QueueFull), ((shop.list("empty").pop,), IndexError),
+        ((stock.add, 2**63 - 1), quorate.OverflowRefused),
+        ((prices.increment, "a"), TypeError),
+        ((full.offer, 2), quorate.QueueFull),
+        ((shop.list("empty").pop,), IndexError),
     ]:
         with pytest.raises(NotApplied, match=r"step 4, .* failed: ") as info:
             await shop.transact((stock.add, 1), (prices.put, "a", "text"), (full.offer, 1), failing)
@@ -121,7 +127,10 @@ async def test_a_task_is_completed_with_its_result_or_not_at_all(shop: Shop) -> 
     with pytest.raises(NotApplied):
         await shop.transact((jobs.complete_many, [fourth, third]))
     assert [task.state for task in (first, removed, third, fourth)] == [
-        "connected", "lost", "lost", "connected",
+        "connected",
+        "lost",
+        "lost",
+        "connected",
     ]
     assert await results.size() == 0
     async with first:
@@ -201,10 +210,15 @@ async def test_an_error_after_the_transaction_took_effect_is_the_result_of_its_s
 async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) -> None:
     count, many = shop.counter("count"), range(2000)
     for method, items in [
-        (shop.work_queue("w").submit_many, many), (shop.log("log").append_many, many),
-        (shop.queue("q").offer_many, many), (shop.list("l").extend, many), (shop.set("s").add_all, many),
-        (shop.set("s").retain_all, many), (shop.counter_map("c").add_many, many),
-        (shop.map("m").put_many, dict.fromkeys(many)), (shop.multimap("mm").put_many, list(enumerate(many))),
+        (shop.work_queue("w").submit_many, many),
+        (shop.log("log").append_many, many),
+        (shop.queue("q").offer_many, many),
+        (shop.list("l").extend, many),
+        (shop.set("s").add_all, many),
+        (shop.set("s").retain_all, many),
+        (shop.counter_map("c").add_many, many),
+        (shop.map("m").put_many, dict.fromkeys(many)),
+        (shop.multimap("mm").put_many, list(enumerate(many))),
     ]:
         with pytest.raises(quorate.TooLarge, match="of these 2000 items: split it"):
             await shop.transact((count.add, 1), (method, items))
@@ -212,7 +226,8 @@ async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) ->
     await shop.counter_map("c").add_many(dict.fromkeys(many, 0))
     await shop.work_queue("w").submit_many(many)
     for leaves_a_rest in [
-        step(shop.set("s").retain_all, []), step(shop.counter_map("c").remove_zeros),
+        step(shop.set("s").retain_all, []),
+        step(shop.counter_map("c").remove_zeros),
         step(shop.work_queue("w").clear, waiting_only=True),
     ]:
         with pytest.raises(NotApplied, match="changes too much: split it"):
@@ -227,10 +242,13 @@ async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(
         ((client.counter("stock").add, 1), ValueError, "is not co-located"),
         ((shop.counter("stock", namespace="other").add, 1), ValueError, "same key and namespace"),
         ((shop.other().counter("stock").add, 1), ValueError, "another client"),
-        ((shop.map("m").items,), ValueError, "no single answer"), ((print, 1), ValueError, "no method of a"),
-        ((shop.map("m").put, "a", object()), TypeError, "object"), ([add], TypeError, r"write \* before"),
+        ((shop.map("m").items,), ValueError, "no single answer"),
+        ((print, 1), ValueError, "no method of a"),
+        ((shop.map("m").put, "a", object()), TypeError, "object"),
+        ([add], TypeError, r"write \* before"),
         ((shop.lock("l", reentrant=True).try_acquire,), ValueError, "reentrant"),
-        (4, TypeError, "do not call the method"), ((lambda: 1,), TypeError, "a step is a method"),
+        (4, TypeError, "do not call the method"),
+        ((lambda: 1,), TypeError, "a step is a method"),
     ]:
         with pytest.raises(kind, match=text):
             await shop.transact(add, wrong)
@@ -251,63 +269,144 @@ async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(
 # --- Every method -----------------------------------------------------------------------------------------
 
 MAP = {
-    "add_once": ("n", "x"), "clear": (), "compare_and_set": ("a", 1, 2), "contains": ("a",), "entry": ("a",),
-    "get": ("a",), "get_and_put": ("a", 2), "get_many": (["a", "b"],), "increment": ("a",), "pop": ("a",),
-    "put": ("b", 2), "put_if_absent": ("b", 2), "put_many": ({"b": 1},), "remove": ("a",), "replace": None,
-    "set_ttl": ("a", 5), "size": (), "ttl": ("a",),
+    "add_once": ("n", "x"),
+    "clear": (),
+    "compare_and_set": ("a", 1, 2),
+    "contains": ("a",),
+    "entry": ("a",),
+    "get": ("a",),
+    "get_and_put": ("a", 2),
+    "get_many": (["a", "b"],),
+    "increment": ("a",),
+    "pop": ("a",),
+    "put": ("b", 2),
+    "put_if_absent": ("b", 2),
+    "put_many": ({"b": 1},),
+    "remove": ("a",),
+    "replace": None,
+    "set_ttl": ("a", 5),
+    "size": (),
+    "ttl": ("a",),
 }
 SET = {
-    "add": ("b",), "add_all": ("bc",), "clear": (), "contains": ("a",), "discard_all": (["a"],),
-    "remove": ("a",), "retain_all": ([],), "size": (),
+    "add": ("b",),
+    "add_all": ("bc",),
+    "clear": (),
+    "contains": ("a",),
+    "discard_all": (["a"],),
+    "remove": ("a",),
+    "retain_all": ([],),
+    "size": (),
 }
 SORTED = {
-    "append": ("p",), "ceiling": ("a",), "count": (), "first": (), "floor": ("a",), "higher": ("",),
-    "last": (), "lower": ("z",), "pop_first": (), "pop_last": (),
+    "append": ("p",),
+    "ceiling": ("a",),
+    "count": (),
+    "first": (),
+    "floor": ("a",),
+    "higher": ("",),
+    "last": (),
+    "lower": ("z",),
+    "pop_first": (),
+    "pop_last": (),
 }
 KEYS = {
-    "contains": ("a",), "entry": ("a",), "get": ("a",), "history": (), "put": ("b", "2"), "size": (),
-    "put_if_absent": ("b", "2"), "remove": ("a",), "replace": None, "transact": ([], []), "compact": (2,),
+    "contains": ("a",),
+    "entry": ("a",),
+    "get": ("a",),
+    "history": (),
+    "put": ("b", "2"),
+    "size": (),
+    "put_if_absent": ("b", "2"),
+    "remove": ("a",),
+    "replace": None,
+    "transact": ([], []),
+    "compact": (2,),
     "remove_range": ("a", "b"),
 }
 ARGUMENTS: dict[str, dict[str, Any]] = {
-    "Map": MAP, "SortedMap": MAP | SORTED | {"append": ("p", 1)},
+    "Map": MAP,
+    "SortedMap": MAP | SORTED | {"append": ("p", 1)},
     "Set": SET | {"add_all": (["b", "c"],)},
     "SortedSet": SET | SORTED | {"add_all": (["b"],)},
     "Counter": {"add": (2,), "compare_and_set": (0, 1), "get_and_add": (2,), "set": (3,)},
     "Value": {"compare_and_set": (1, 2), "get_and_set": (2,), "replace": None, "set": (2,)},
     "Queue": {"offer": (2,), "offer_many": ([2, 3],)},
     "List": {
-        "append": (2,), "extend": ([2],), "get": (0,), "index": (1,), "insert": (0, 2), "remove": (1,),
+        "append": (2,),
+        "extend": ([2],),
+        "get": (0,),
+        "index": (1,),
+        "insert": (0, 2),
+        "remove": (1,),
         "set": (0, 2),
     },
     "WorkQueue": {
-        "complete_many": ([],), "get": (1,), "remove": (1,), "retry": (2,), "submit": (1,),
-        "submit_many": ([1, 2],), "take_many": (2,),
+        "complete_many": ([],),
+        "get": (1,),
+        "remove": (1,),
+        "retry": (2,),
+        "submit": (1,),
+        "submit_many": ([1, 2],),
+        "take_many": (2,),
     },
-    "Task": {"extend": (5,)}, "Semaphore": {"resize": (3,)},
+    "Task": {"extend": (5,)},
+    "Semaphore": {"resize": (3,)},
     "CounterMap": {
-        "add": ("a", 1), "add_many": ({"b": 1},), "compare_and_set": ("a", 1, 2), "contains": ("a",),
-        "decrement": ("a",), "discard": ("a",), "get": ("a",), "get_and_add": ("a", 1), "get_many": (["a"],),
-        "increment": ("a",), "remove": ("a",), "set": ("a", 4),
+        "add": ("a", 1),
+        "add_many": ({"b": 1},),
+        "compare_and_set": ("a", 1, 2),
+        "contains": ("a",),
+        "decrement": ("a",),
+        "discard": ("a",),
+        "get": ("a",),
+        "get_and_add": ("a", 1),
+        "get_many": (["a"],),
+        "increment": ("a",),
+        "remove": ("a",),
+        "set": ("a", 4),
     },
     "Multimap": {
-        "contains": ("a", 1), "contains_key": ("a",), "count": ("a",), "get": ("a",), "put": ("a", 2),
-        "put_many": ([("b", 1)],), "remove": ("a", 1), "remove_all": ("a",), "replace_values": ("a", [3]),
+        "contains": ("a", 1),
+        "contains_key": ("a",),
+        "count": ("a",),
+        "get": ("a",),
+        "put": ("a", 2),
+        "put_many": ([("b", 1)],),
+        "remove": ("a", 1),
+        "remove_all": ("a",),
+        "replace_values": ("a", [3]),
     },
     "Group": {
-        "forget": ("nobody",), "join": ("b",), "member": ("a",), "send": ("a", 1), "send_all": (1,),
-        "send_any": (1,), "try_join": ("b",),
+        "forget": ("nobody",),
+        "join": ("b",),
+        "member": ("a",),
+        "send": ("a", 1),
+        "send_all": (1,),
+        "send_any": (1,),
+        "try_join": ("b",),
     },
     "Membership": {"acknowledge": (quorate.Message(1, None),), "update": ("new",)},
-    "Election": dict.fromkeys(("anoint", "demote", "evict", "promote"), (1,)), "IdGenerator": {"take": (2,)},
+    "Election": dict.fromkeys(("anoint", "demote", "evict", "promote"), (1,)),
+    "IdGenerator": {"take": (2,)},
     "Log": {
-        "append": (2,), "append_many": ([2, 3],), "forget": ("c",), "get": (0,), "save": ("c", 1),
-        "saved": ("c",), "trim": (1,),
+        "append": (2,),
+        "append_many": ([2, 3],),
+        "forget": ("c",),
+        "get": (0,),
+        "save": ("c", 1),
+        "saved": ("c",),
+        "trim": (1,),
     },
     "Machine": {"ask": ("total",), "call": ("add", 1)},
     "Tree": {
-        "contains": ("/a",), "create": ("/b", 1), "entry": ("/a",), "get": ("/a",), "put": ("/a", 2),
-        "remove": ("/a",), "set": ("/a", 2),
+        "contains": ("/a",),
+        "create": ("/b", 1),
+        "entry": ("/a",),
+        "get": ("/a",),
+        "put": ("/a", 2),
+        "remove": ("/a",),
+        "set": ("/a", 2),
     },
     "Kv": KEYS | {"grant": (5,), "keep_history": (5,)},
     "Etcd": KEYS | {"grant": (5,), "lease": (7,), "lease_keys": (7,), "renew": (7,), "revoke": (7,)},
@@ -315,13 +414,17 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
 """For each class, the arguments of the methods that need some. None: a key, a value and their revision."""
 REFUSED = {
     "it may wait": "acquire take take_many stand wait enter receive send send_any Round.leave",
-    "it may wait for the id": "Group.join", "it waits for": "wait_for wait_for_change send_all",
+    "it may wait for the id": "Group.join",
+    "it waits for": "wait_for wait_for_change send_all",
     "it reads and then writes": "compute",
     "it lists and then": "SortedMap.remove_range SortedSet.remove_range",
-    "it tries two commands": "Tree.put", "it takes ids from a stock": "IdGenerator.next",
-    "it may end several terms": "Election.resign", "it runs a class of yours": "Machine.ask Machine.call",
+    "it tries two commands": "Tree.put",
+    "it takes ids from a stock": "IdGenerator.next",
+    "it may end several terms": "Election.resign",
+    "it runs a class of yours": "Machine.ask Machine.call",
     "it concerns several locks": "Locks.acquire Locks.try_acquire HeldLocks.release",
-    "it removes the name": "delete", "a transaction creates its": "exists",
+    "it removes the name": "delete",
+    "a transaction creates its": "exists",
     "it concerns the client": "position",
 }
 """By reason: the methods that cannot be steps."""

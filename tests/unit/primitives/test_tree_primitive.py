@@ -135,14 +135,19 @@ async def test_a_watch_of_a_subtree_sees_it_whole_and_nothing_else(port: LocalPo
     async with tree.watch("/a", initial=True) as events:
         listed = [await events.__anext__() for _ in range(3)]
         assert [(event.kind, event.key, event.value) for event in listed] == [
-            ("listed", "/a", None), ("listed", "/a/b", None), ("listed", "/a/b/c", 1),
+            ("listed", "/a", None),
+            ("listed", "/a/b", None),
+            ("listed", "/a/b/c", 1),
         ]
         await tree.set("/ab", 2)
         await tree.set("/a/b/c", 2)
         await tree.remove("/a", recursive=True)
         received = [await events.__anext__() for _ in range(4)]
     assert [(event.kind, event.key) for event in received] == [
-        ("put", "/a/b/c"), ("removed", "/a/b/c"), ("removed", "/a/b"), ("removed", "/a"),
+        ("put", "/a/b/c"),
+        ("removed", "/a/b/c"),
+        ("removed", "/a/b"),
+        ("removed", "/a"),
     ]
 
 
@@ -239,10 +244,15 @@ def test_leaders_refuse_malformed_paths(key: Any) -> None:
 @pytest.mark.parametrize(
     ("op", "args", "body"),
     [
-        (Op.CREATE, [b"\x03a", 0], b"x"), (Op.CREATE, [b"\x03a\0", 99], b"x"),
-        (Op.CREATE, [b"\x03a\0", 0], b""), (Op.SET, [b"\x03a\0", 1, 0], b"x"),
-        (Op.SET, [b"\x03a\0", 0], b"x"), (Op.REMOVE, [b"\x03a\0", 4, 0], b""),
-        (Op.REMOVE, [b"\x03", 0, 0], b""), (Op.CLEAR, [1], b""), (99, [], b""),
+        (Op.CREATE, [b"\x03a", 0], b"x"),
+        (Op.CREATE, [b"\x03a\0", 99], b"x"),
+        (Op.CREATE, [b"\x03a\0", 0], b""),
+        (Op.SET, [b"\x03a\0", 1, 0], b"x"),
+        (Op.SET, [b"\x03a\0", 0], b"x"),
+        (Op.REMOVE, [b"\x03a\0", 4, 0], b""),
+        (Op.REMOVE, [b"\x03", 0, 0], b""),
+        (Op.CLEAR, [1], b""),
+        (99, [], b""),
     ],
 )
 def test_the_machine_refuses_what_an_older_leader_let_through(op: int, args: list[Any], body: bytes) -> None:

@@ -28,13 +28,7 @@ from typing_extensions import TypeAliasType
 
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
-from quorate.primitives.wire.codec import (
-    check_name,
-    decode_value,
-    encode_exact_key,
-    encode_key,
-    encode_value,
-)
+from quorate.primitives.wire.codec import check_name, decode_value, encode_exact_key, encode_key, encode_value
 
 T = TypeVar("T")
 ID = UUID("12345678-1234-5678-1234-567812345678")
@@ -231,13 +225,15 @@ FORMS: list[tuple[Any, Any, Any]] = [
     (dict[Level, Any], {Level.HIGH: [NOON]}, {"3": [NOON]}),
     (dict[date, int], {date(2030, 1, 2): 1}, {"2030-01-02": 1}),
     (
-        Order, Order(id=ID, at=NOON, lines=[LINE], tags={1}, raw=b"\xff", color=Color.RED),
+        Order,
+        Order(id=ID, at=NOON, lines=[LINE], tags={1}, raw=b"\xff", color=Color.RED),
         {"at": NOON, "color": "red", "id": str(ID), "lines": [PRICE], "raw": b"\xff", "tags": [1]},
     ),
     (Lines, Lines(lines=frozenset([LINE])), {"lines": [PRICE]}),
     (Aliased, Aliased(userName="ann", shown=1, Taken=2), {"shown": 1, "taken": 2, "user_name": "ann"}),
     (
-        Site, Site(url="https://example.org/", address="127.0.0.1", folder="/srv", more=1),
+        Site,
+        Site(url="https://example.org/", address="127.0.0.1", folder="/srv", more=1),
         {"address": "127.0.0.1", "folder": "/srv", "more": 1, "url": "https://example.org/"},
     ),
     (Camel, Camel(userName="ann").itself, {"userName": "ann"}),
@@ -262,39 +258,42 @@ def test_a_value_has_its_stored_form_and_comes_back_as_it_was(kind: Any, value: 
     assert back == value if has_order else repr(back) == repr(value)
 
 
-@pytest.mark.parametrize(("kind", "value", "named"), [
-    (User, User("ann", "3"), "age"),
-    (User, User("ann", True), "age"),
-    (User, User("ann", 1 << 63), "age"),
-    (User, Admin("ann"), "Admin"),
-    (list[User], [Admin("ann")], r"\[0\]"),
-    (User, {"name": "ann"}, "dict"),
-    (User, None, "null"),
-    (Movie, {"title": "Up", "stars": 5}, "stars"),
-    (UUID, str(ID), "str"),
-    (str, ID, "UUID"),
-    (str, Color.RED, "Color"),
-    (bytes, "AAAA", "bytes"),
-    (date, NOON, "date"),
-    (time, time(12, tzinfo=ZoneInfo("Europe/Berlin")), "another value"),
-    (float, (1 << 53) + 1, "int"),
-    (Decimal, 0.1, "float"),
-    (list[int], (1,), "tuple"),
-    (Box[Any], Box({1}), "content"),
-    (Box[Any], Box(object()), "content"),
-    (Box[Path], Box(Path("/")), "content"),
-    (dict[Any, int], {1: 1, "1": 2}, "1"),
-    (dict[tuple[int, int], int], {(1, 2): 1}, "key"),
-    (Annotated[int, msgspec.Meta(ge=0)], -1, ">= 0"),
-    (Annotated[int, pydantic.Field(ge=0)], -1, "0"),
-    (pydantic.PositiveInt, -1, "0"),
-    (Line, LongLine(price=Decimal(1), note="x"), "LongLine"),
-    (Line, Line.model_construct(price="cheap"), "price"),
-    (Login, Login(password="hunter2"), "password"),
-    (Hiding, Hiding(note="hunter2"), "note"),
-    (Hiding, Hiding().seen(), "_seen"),
-    (Doubling, Doubling(n=1), "'n'"),
-])
+@pytest.mark.parametrize(
+    ("kind", "value", "named"),
+    [
+        (User, User("ann", "3"), "age"),
+        (User, User("ann", True), "age"),
+        (User, User("ann", 1 << 63), "age"),
+        (User, Admin("ann"), "Admin"),
+        (list[User], [Admin("ann")], r"\[0\]"),
+        (User, {"name": "ann"}, "dict"),
+        (User, None, "null"),
+        (Movie, {"title": "Up", "stars": 5}, "stars"),
+        (UUID, str(ID), "str"),
+        (str, ID, "UUID"),
+        (str, Color.RED, "Color"),
+        (bytes, "AAAA", "bytes"),
+        (date, NOON, "date"),
+        (time, time(12, tzinfo=ZoneInfo("Europe/Berlin")), "another value"),
+        (float, (1 << 53) + 1, "int"),
+        (Decimal, 0.1, "float"),
+        (list[int], (1,), "tuple"),
+        (Box[Any], Box({1}), "content"),
+        (Box[Any], Box(object()), "content"),
+        (Box[Path], Box(Path("/")), "content"),
+        (dict[Any, int], {1: 1, "1": 2}, "1"),
+        (dict[tuple[int, int], int], {(1, 2): 1}, "key"),
+        (Annotated[int, msgspec.Meta(ge=0)], -1, ">= 0"),
+        (Annotated[int, pydantic.Field(ge=0)], -1, "0"),
+        (pydantic.PositiveInt, -1, "0"),
+        (Line, LongLine(price=Decimal(1), note="x"), "LongLine"),
+        (Line, Line.model_construct(price="cheap"), "price"),
+        (Login, Login(password="hunter2"), "password"),
+        (Hiding, Hiding(note="hunter2"), "note"),
+        (Hiding, Hiding().seen(), "_seen"),
+        (Doubling, Doubling(n=1), "'n'"),
+    ],
+)
 def test_a_value_that_would_change_is_refused_with_the_name_of_its_field(
     kind: Any, value: Any, named: str
 ) -> None:
@@ -320,15 +319,18 @@ def test_a_type_that_cannot_be_stored_is_refused_when_the_handle_is_opened(kind:
         codec_of(kind)
 
 
-@pytest.mark.parametrize(("kind", "stored", "named"), [
-    (User, {"age": 3}, "name"),
-    (list[User], [{"name": "ann", "age": "3"}], r"$[0].age"),
-    (Derived, {"side": -1, "area": 1}, "no such side"),
-    (Color, "blue", "blue"),
-    (Order, {"id": "x"}, "$.id"),
-    (Checked, {"n": 0}, "$.n"),
-    (Mixed, {"line": {"price": "x"}}, "$.price"),
-])
+@pytest.mark.parametrize(
+    ("kind", "stored", "named"),
+    [
+        (User, {"age": 3}, "name"),
+        (list[User], [{"name": "ann", "age": "3"}], r"$[0].age"),
+        (Derived, {"side": -1, "area": 1}, "no such side"),
+        (Color, "blue", "blue"),
+        (Order, {"id": "x"}, "$.id"),
+        (Checked, {"n": 0}, "$.n"),
+        (Mixed, {"line": {"price": "x"}}, "$.price"),
+    ],
+)
 def test_a_stored_value_that_does_not_fit_is_unreadable_and_names_the_field(
     kind: Any, stored: Any, named: str
 ) -> None:
@@ -338,15 +340,18 @@ def test_a_stored_value_that_does_not_fit_is_unreadable_and_names_the_field(
     assert decode_value(found.data) == stored
 
 
-@pytest.mark.parametrize(("kind", "one", "other"), [
-    (Box[float], Box(1), Box(1.0)),
-    (Decimal, 1, Decimal(1)),
-    (str, Job.REPORT, "report"),
-    (dict[str, int], {"a": 1, "b": 2}, defaultdict(int, b=2, a=1)),
-    (set[int], {0, 8}, frozenset([8, 0])),
-    (set[frozenset[int]], {frozenset([0]), frozenset([8, 16])}, {frozenset([16, 8]), frozenset([0])}),
-    (Line, Line(price=Decimal(1)), Line(price=1)),
-])
+@pytest.mark.parametrize(
+    ("kind", "one", "other"),
+    [
+        (Box[float], Box(1), Box(1.0)),
+        (Decimal, 1, Decimal(1)),
+        (str, Job.REPORT, "report"),
+        (dict[str, int], {"a": 1, "b": 2}, defaultdict(int, b=2, a=1)),
+        (set[int], {0, 8}, frozenset([8, 0])),
+        (set[frozenset[int]], {frozenset([0]), frozenset([8, 16])}, {frozenset([16, 8]), frozenset([0])}),
+        (Line, Line(price=Decimal(1)), Line(price=1)),
+    ],
+)
 def test_equal_values_have_equal_bytes(kind: Any, one: Any, other: Any) -> None:
     assert codec_of(kind).encode(one) == codec_of(kind).encode(other)
 
@@ -361,15 +366,18 @@ def test_the_bytes_of_sets_and_dicts_do_not_depend_on_their_order(parts: list[An
     assert codec.read(codec.encode(one)) == one
 
 
-@pytest.mark.parametrize(("kind", "one", "equal", "other"), [
-    (Decimal, Decimal("1.50"), Decimal("1.5"), Decimal("1.5000000000000000000000000000000000001")),
-    (Decimal, Decimal("1E+2"), Decimal("100.0"), Decimal(10)),
-    (Decimal, Decimal("-0.0"), Decimal(0), Decimal("1E-999999")),
-    (Line, Line(price=Decimal("1.50")), Line(price=Decimal("1.5")), Line(price=Decimal(15))),
-    (float, -0.0, 0.0, 5e-324),
-    (datetime, NOON.astimezone(ZoneInfo("Europe/Berlin")), NOON, NOON.replace(tzinfo=None)),
-    (Box[Any], Box(1), Box(1), Box(True)),
-])
+@pytest.mark.parametrize(
+    ("kind", "one", "equal", "other"),
+    [
+        (Decimal, Decimal("1.50"), Decimal("1.5"), Decimal("1.5000000000000000000000000000000000001")),
+        (Decimal, Decimal("1E+2"), Decimal("100.0"), Decimal(10)),
+        (Decimal, Decimal("-0.0"), Decimal(0), Decimal("1E-999999")),
+        (Line, Line(price=Decimal("1.50")), Line(price=Decimal("1.5")), Line(price=Decimal(15))),
+        (float, -0.0, 0.0, 5e-324),
+        (datetime, NOON.astimezone(ZoneInfo("Europe/Berlin")), NOON, NOON.replace(tzinfo=None)),
+        (Box[Any], Box(1), Box(1), Box(True)),
+    ],
+)
 def test_the_forms_of_one_value_compare_as_equal(kind: Any, one: Any, equal: Any, other: Any) -> None:
     codec = codec_of(kind)
     matches = codec.matcher(codec.encode(one))
@@ -383,11 +391,17 @@ class Names(list[Any]):
     pass
 
 
-@pytest.mark.parametrize(("value", "plain"), [
-    (Job.REPORT, "report"), (OldJob.REPORT, "report"), (Level.HIGH, 3),
-    (Names([Level.HIGH, True]), [3, True]),
-    (Counter(b=1, a=2), {"b": 1, "a": 2}), ({OldJob.REPORT: defaultdict(list)}, {"report": {}}),
-])
+@pytest.mark.parametrize(
+    ("value", "plain"),
+    [
+        (Job.REPORT, "report"),
+        (OldJob.REPORT, "report"),
+        (Level.HIGH, 3),
+        (Names([Level.HIGH, True]), [3, True]),
+        (Counter(b=1, a=2), {"b": 1, "a": 2}),
+        ({OldJob.REPORT: defaultdict(list)}, {"report": {}}),
+    ],
+)
 def test_without_a_type_a_subclass_counts_as_what_it_is(value: Any, plain: Any) -> None:
     assert PLAIN.encode(value) == encode_value(plain)
     assert PLAIN.has_forms(value) == PLAIN.has_forms(plain)
@@ -461,7 +475,7 @@ def test_a_model_that_only_survives_pydantic_s_json_form_is_stored_in_that():
         zone: ZoneInfo
         key: Annotated[
             pydantic.SecretStr,
-            pydantic.PlainSerializer(pydantic.SecretStr.get_secret_value, when_used="json")
+            pydantic.PlainSerializer(pydantic.SecretStr.get_secret_value, when_used="json"),
         ]
 
     codec, value = codec_of(Meeting), Meeting(zone="Europe/Oslo", key="open")

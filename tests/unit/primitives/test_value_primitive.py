@@ -134,12 +134,23 @@ async def test_unsupported_values_are_refused_at_the_call(port: LocalPort) -> No
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b"x"), (9, [], b"x"), (Op.SET, [], b""), (Op.SET, [1], b"x"), (Op.SET, [-1, 0, 0], b"x"),
-    (Op.SET, [0, 4, 0], b"x"), (Op.SET, [0, 0, -1], b"x"), (Op.SET, [0, None, 0], b"x"),
-    (Op.COMPARE_AND_SET, [], b"xy"), (Op.COMPARE_AND_SET, [0, 0, True], b"xy"),
-    (Op.COMPARE_AND_SET, [0, 2, True], b"xy"), (Op.COMPARE_AND_SET, [0, 1, 1], b"xy"),
-    (Op.COMPARE_AND_SET, [None, 1, True], b"xy"), (Op.UNSET, [], b""), (Op.UNSET, [0, 0], b"x"),
-    (Op.UNSET, [0, -1], b""), (Op.UNSET, [True, 0], b""),
+    (0, [], b"x"),
+    (9, [], b"x"),
+    (Op.SET, [], b""),
+    (Op.SET, [1], b"x"),
+    (Op.SET, [-1, 0, 0], b"x"),
+    (Op.SET, [0, 4, 0], b"x"),
+    (Op.SET, [0, 0, -1], b"x"),
+    (Op.SET, [0, None, 0], b"x"),
+    (Op.COMPARE_AND_SET, [], b"xy"),
+    (Op.COMPARE_AND_SET, [0, 0, True], b"xy"),
+    (Op.COMPARE_AND_SET, [0, 2, True], b"xy"),
+    (Op.COMPARE_AND_SET, [0, 1, 1], b"xy"),
+    (Op.COMPARE_AND_SET, [None, 1, True], b"xy"),
+    (Op.UNSET, [], b""),
+    (Op.UNSET, [0, 0], b"x"),
+    (Op.UNSET, [0, -1], b""),
+    (Op.UNSET, [True, 0], b""),
 ]
 
 

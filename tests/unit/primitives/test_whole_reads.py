@@ -31,7 +31,12 @@ async def test_a_range_of_a_key_space_shows_the_steps_before_it_and_none_behind(
     result = await kv.transact([], [*before, Get(prefix="k"), Get(prefix="k", limit=4), Remove(prefix="k")])
     whole, first = result.results[5:7]
     assert [(key, entry.value, entry.changes) for key, entry in whole.items] == [
-        ("k0", LARGE, 1), ("k1", LARGE, 1), ("k2", LARGE, 1), ("k3", 2, 3), ("k55", 3, 1), ("k6", LARGE, 1),
+        ("k0", LARGE, 1),
+        ("k1", LARGE, 1),
+        ("k2", LARGE, 1),
+        ("k3", 2, 3),
+        ("k55", 3, 1),
+        ("k6", LARGE, 1),
     ]
     assert (whole.more, first.more, first.items) == (False, True, whole.items[:4])
     assert (whole.items[3][1].revision, whole.items[4][1].created) == (result.revision,) * 2

@@ -234,8 +234,12 @@ async def test_a_watch_tells_the_life_of_a_task(pair: Pair) -> None:
             if event.kind == "cleared":
                 break
     assert found == [
-        ("returned", id, None), ("died", id, None), ("returned", id, None), ("removed", id, None),
-        ("put", id + 1, "new"), ("cleared", None, None),
+        ("returned", id, None),
+        ("died", id, None),
+        ("returned", id, None),
+        ("removed", id, None),
+        ("put", id + 1, "new"),
+        ("cleared", None, None),
     ]
     async with pair.queue.watch(initial=True) as events:
         last = await pair.other.submit("listed")
@@ -246,8 +250,11 @@ async def test_a_watch_tells_the_life_of_a_task(pair: Pair) -> None:
 @pytest.mark.parametrize(
     "call",
     [
-        lambda queue: queue.work(0), lambda queue: queue.work(True), lambda queue: queue.work(limit=0),
-        lambda queue: queue.work(retry_in=-1), lambda queue: WorkQueue(queue._port, "", "x", attempts=0),
+        lambda queue: queue.work(0),
+        lambda queue: queue.work(True),
+        lambda queue: queue.work(limit=0),
+        lambda queue: queue.work(retry_in=-1),
+        lambda queue: WorkQueue(queue._port, "", "x", attempts=0),
     ],
 )
 def test_impossible_arguments_are_refused_at_once(pair: Pair, call: object) -> None:

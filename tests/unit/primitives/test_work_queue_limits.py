@@ -185,10 +185,14 @@ async def test_workers_together_have_no_more_tasks_than_may_run(pair: Pair) -> N
         for _ in range(4):
             nursery.start_soon(take)
         await wait_all_tasks_blocked()
-        for count, frees in enumerate([
-            tasks[0].complete, lambda: pair.queue.complete_many([tasks[1]]),
-            lambda: pair.queue.remove(tasks[2].id), pair.queue.set_limits,
-        ]):
+        for count, frees in enumerate(
+            [
+                tasks[0].complete,
+                lambda: pair.queue.complete_many([tasks[1]]),
+                lambda: pair.queue.remove(tasks[2].id),
+                pair.queue.set_limits,
+            ]
+        ):
             assert len(tasks) == 2 + count
             await frees()
             await wait_all_tasks_blocked()
@@ -265,12 +269,19 @@ def test_the_most_extreme_limits_let_the_first_task_start(limits: tuple[int, int
     assert one.given(worker, at) == b"a"
 
 
-@pytest.mark.parametrize(("limits", "text"), [
-    ({"rate": 0}, "rate is 1 to"), ({"rate": 0.5}, "rate is an int"), ({"running": -1}, "running is 0 to"),
-    ({"rate": 1, "per": 0}, "per is above 0"), ({"burst": 3}, "give rate"),
-    ({"rate": 1, "burst": 0}, "burst is 1 to"),
-    ({"rate": 1, "per": None}, "per is a number"), ({"running": INT_MAX}, "running is 0 to"),
-])
+@pytest.mark.parametrize(
+    ("limits", "text"),
+    [
+        ({"rate": 0}, "rate is 1 to"),
+        ({"rate": 0.5}, "rate is an int"),
+        ({"running": -1}, "running is 0 to"),
+        ({"rate": 1, "per": 0}, "per is above 0"),
+        ({"burst": 3}, "give rate"),
+        ({"rate": 1, "burst": 0}, "burst is 1 to"),
+        ({"rate": 1, "per": None}, "per is a number"),
+        ({"running": INT_MAX}, "running is 0 to"),
+    ],
+)
 async def test_limits_that_make_no_sense_are_named(pair: Pair, limits: dict, text: str) -> None:
     with pytest.raises((TypeError, ValueError), match=text):
         await pair.queue.set_limits(**limits)

@@ -266,11 +266,23 @@ def test_too_many_workers_are_refused(one: OneWorkQueue, monkeypatch: pytest.Mon
 
 
 BAD: list[tuple[int, list[Any], bytes]] = [
-    (0, [], b""), (10, [], b""), (Op.SUBMIT, [], b""), (Op.SUBMIT, [0, 0], b""),
+    (0, [], b""),
+    (10, [], b""),
+    (Op.SUBMIT, [], b""),
+    (Op.SUBMIT, [0, 0], b""),
     (Op.SUBMIT, [0, -1, 1], b"x"),
-    (Op.SUBMIT, [0, 0, 2], b"x"), (Op.SUBMIT, ["0", 0, 1], b"x"), (Op.TAKE, [], b""), (Op.TAKE, [None], b""),
-    (Op.COMPLETE, [1], b""), (Op.COMPLETE, [1, 2], b"x"), (Op.FAIL, [1, 2], b""), (Op.FAIL, [1, 2, -1], b""),
-    (Op.EXTEND, [1, 2, None], b""), (Op.RETRY, [-1], b""), (Op.REMOVE, [b"1"], b""), (Op.CLEAR, [1], b""),
+    (Op.SUBMIT, [0, 0, 2], b"x"),
+    (Op.SUBMIT, ["0", 0, 1], b"x"),
+    (Op.TAKE, [], b""),
+    (Op.TAKE, [None], b""),
+    (Op.COMPLETE, [1], b""),
+    (Op.COMPLETE, [1, 2], b"x"),
+    (Op.FAIL, [1, 2], b""),
+    (Op.FAIL, [1, 2, -1], b""),
+    (Op.EXTEND, [1, 2, None], b""),
+    (Op.RETRY, [-1], b""),
+    (Op.REMOVE, [b"1"], b""),
+    (Op.CLEAR, [1], b""),
 ]
 
 
@@ -286,8 +298,15 @@ def test_a_malformed_command_is_refused_with_a_text(
 
 @pytest.mark.parametrize(
     ("op", "args"),
-    [(0, []), (9, []), (QueryOp.STATS, [1]), (QueryOp.GET, []), (QueryOp.PAGE, []),
-     (QueryOp.DEAD_PAGE, [b"x", 1, True]), (QueryOp.PAGE, [None, 1, True])],
+    [
+        (0, []),
+        (9, []),
+        (QueryOp.STATS, [1]),
+        (QueryOp.GET, []),
+        (QueryOp.PAGE, []),
+        (QueryOp.DEAD_PAGE, [b"x", 1, True]),
+        (QueryOp.PAGE, [None, 1, True]),
+    ],
 )
 def test_a_malformed_query_is_refused(one: OneWorkQueue, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

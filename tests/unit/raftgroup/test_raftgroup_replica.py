@@ -50,14 +50,17 @@ class Log:
 
 
 def entries(first: int, *terms: int) -> list[Entry]:
-    return [
-        Entry(Term(term), Index(first + at), EntryKind.NORMAL, b"x") for at, term in enumerate(terms)
-    ]
+    return [Entry(Term(term), Index(first + at), EntryKind.NORMAL, b"x") for at, term in enumerate(terms)]
 
 
 def replica(
-    *terms: int, term: int = 0, vote: int = 0, commit: int = 0, applied: int = 0,
-    membership: Membership = THREE_VOTERS, config: Config | None = None,
+    *terms: int,
+    term: int = 0,
+    vote: int = 0,
+    commit: int = 0,
+    applied: int = 0,
+    membership: Membership = THREE_VOTERS,
+    config: Config | None = None,
 ) -> tuple[Replica, Log]:
     """Replica 1 with a log of these terms."""
     log = Log(*terms)

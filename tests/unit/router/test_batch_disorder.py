@@ -38,7 +38,10 @@ class Disorder:
         )
         self.cluster.forwards = seed % 2 == 0
         self.driver = Driver(
-            self.cluster, seed=seed, addresses=("node1:1", "node2:1"), delay_ms=(1, 15),
+            self.cluster,
+            seed=seed,
+            addresses=("node1:1", "node2:1"),
+            delay_ms=(1, 15),
             settings=SessionSettings(window=self.random.choice((4, 20, 512))),
         )
         self.records = Records(self.cluster)
@@ -66,8 +69,10 @@ class Disorder:
         def done() -> bool:
             while driver.core.watches.pop(made) is not None:
                 pass
-            return len(self.adds) == BITS and not self.faults.on and all(
-                call.done for call in (*self.adds, *self.puts)
+            return (
+                len(self.adds) == BITS
+                and not self.faults.on
+                and all(call.done for call in (*self.adds, *self.puts))
             )
 
         driver.run(done, 120_000)
@@ -98,10 +103,16 @@ class Disorder:
             return
         group = self.cluster.groups[GroupId(1)]
         node = self.random.randrange(1, 4)
-        what: Callable[[], object] = self.random.choice((
-            lambda: self.driver.cut(node), self.driver.cut, lambda: self.cluster.lead(1, node),
-            lambda: self.cluster.lag(1, node), lambda: self.cluster.lag(1, node, False), self._expire,
-        ))
+        what: Callable[[], object] = self.random.choice(
+            (
+                lambda: self.driver.cut(node),
+                self.driver.cut,
+                lambda: self.cluster.lead(1, node),
+                lambda: self.cluster.lag(1, node),
+                lambda: self.cluster.lag(1, node, False),
+                self._expire,
+            )
+        )
         if group.leader not in group.lagging or what is not self._expire:
             what()
         group.lagging.discard(group.leader)

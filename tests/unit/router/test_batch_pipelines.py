@@ -20,8 +20,13 @@ PRIMITIVE, OTHER = (PrimitiveId(SlotId(7), Revision(revision)) for revision in (
 
 
 def call(
-    op: int = 1, *, type: int = 16, primitive: PrimitiveId = PRIMITIVE, partition: int = 0,
-    deferred: bool = False, bytes_: int = 10,
+    op: int = 1,
+    *,
+    type: int = 16,
+    primitive: PrimitiveId = PRIMITIVE,
+    partition: int = 0,
+    deferred: bool = False,
+    bytes_: int = 10,
 ) -> Call:
     made = Call(CallKind.COMMAND, type, op, b"\x80", bytes(bytes_))
     made.primitive, made.partition, made.deferred = primitive, partition, deferred
@@ -53,8 +58,13 @@ def test_calls_for_one_operation_of_one_partition_share_a_record_in_their_order(
 @pytest.mark.parametrize(
     "other",
     [
-        {"op": 2}, {"primitive": OTHER}, {"partition": 1}, {"deferred": True}, {"type": 17},
-        {"type": Type.SESSION}, {"type": Type.CATALOG},
+        {"op": 2},
+        {"primitive": OTHER},
+        {"partition": 1},
+        {"deferred": True},
+        {"type": 17},
+        {"type": Type.SESSION},
+        {"type": Type.CATALOG},
     ],
 )
 def test_a_different_call_gets_its_own_record_in_order(other: dict[str, Any]) -> None:
@@ -62,8 +72,9 @@ def test_a_different_call_gets_its_own_record_in_order(other: dict[str, Any]) ->
     assert sequences(taken(of)) == [[1, 2], [3], [4, 5]]
 
 
-@pytest.mark.parametrize("alike", [{"deferred": True}, {"type": Type.SESSION}, {"type": Type.CATALOG},
-                                   {"type": Type.SYSTEM}])
+@pytest.mark.parametrize(
+    "alike", [{"deferred": True}, {"type": Type.SESSION}, {"type": Type.CATALOG}, {"type": Type.SYSTEM}]
+)
 def test_deferred_calls_and_session_commands_never_share_a_record(alike: dict[str, Any]) -> None:
     assert sequences(taken(pipeline(*(call(**alike) for _ in range(3))))) == [[1], [2], [3]]
 
@@ -168,8 +179,10 @@ def test_a_call_larger_than_a_batch_is_sent_by_itself_in_its_place() -> None:
 
 STEPS = st.lists(
     st.one_of(
-        st.tuples(st.just("push"), st.integers(0, 5)), st.tuples(st.just("settle"), st.integers(0, 40)),
-        st.tuples(st.just("off"), st.integers(0, 40)), st.tuples(st.just("rewind"), st.just(0)),
+        st.tuples(st.just("push"), st.integers(0, 5)),
+        st.tuples(st.just("settle"), st.integers(0, 40)),
+        st.tuples(st.just("off"), st.integers(0, 40)),
+        st.tuples(st.just("rewind"), st.just(0)),
         st.tuples(st.just("take"), st.integers(0, 12)),
     ),
     max_size=60,

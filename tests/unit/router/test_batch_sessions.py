@@ -109,9 +109,11 @@ def test_answers_of_batches_of_several_slots_and_of_other_calls_are_told_apart()
 # --- Refused as a whole -----------------------------------------------------------------------------------
 
 REFUSALS = {
-    "LOST": encode_answer(Code.LOST, 0), "NOT_LEADER": encode_answer(Code.NOT_LEADER, 0),
+    "LOST": encode_answer(Code.LOST, 0),
+    "NOT_LEADER": encode_answer(Code.NOT_LEADER, 0),
     "NOT_LEADER but another": encode_answer(Code.NOT_LEADER, 0, U32.pack(2)),
-    "WRONG_SLOT": encode_answer(Code.WRONG_SLOT, 0), "UNAVAILABLE": encode_answer(Code.UNAVAILABLE, 0),
+    "WRONG_SLOT": encode_answer(Code.WRONG_SLOT, 0),
+    "UNAVAILABLE": encode_answer(Code.UNAVAILABLE, 0),
     "OVERLOADED": encode_answer(Code.OVERLOADED, 0, b"too much"),
     "BAD_REQUEST": encode_answer(Code.BAD_REQUEST, 0, b"not a batch"),
     "WRONG_SLOT as logged": encode_answer(Code.WRONG_SLOT, 9),
@@ -419,8 +421,13 @@ def test_a_batch_that_is_answered_in_part_while_its_answers_wait_is_sent_again_a
     driver, ref, made = lagging(cluster)
     records = Records(cluster)
     calls = [
-        driver.command(ref, Op.PUT, [encode_key("a"), 0, PREVIOUS, 0], encode_value(bytes((at,)) * LARGE),
-                       key=encode_key("a"))
+        driver.command(
+            ref,
+            Op.PUT,
+            [encode_key("a"), 0, PREVIOUS, 0],
+            encode_value(bytes((at,)) * LARGE),
+            key=encode_key("a"),
+        )
         for at in range(40)
     ]
     begun_ms = driver.now_ms
@@ -487,9 +494,7 @@ def test_deferred_calls_among_batches_are_answered_later() -> None:
 
 @pytest.mark.parametrize("count", [1, 6])
 @pytest.mark.parametrize("fault", ["lost_before", "lost_after", "silent"])
-def test_calls_continued_under_the_next_registration_are_resent_if_lost_again(
-    count: int, fault: str
-) -> None:
+def test_calls_continued_under_the_next_registration_are_resent_if_lost_again(count: int, fault: str) -> None:
     driver, ref, records = staged()
     group = driver.cluster.groups[home(driver, ref)]
     (session,) = group.applier.sessions

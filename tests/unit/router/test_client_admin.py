@@ -27,8 +27,10 @@ class BoundedNode:
         self.taken = self.tick = self.refused = self.open = self.open_most = 0
         self.cancelled: list[int] = []
         self.core: Any = SimpleNamespace(
-            shard_map=SimpleNamespace(groups=dict.fromkeys(range(groups))), node_requests=self,
-            catalog=SimpleNamespace(map=lambda _: None), cancel=self.cancel,
+            shard_map=SimpleNamespace(groups=dict.fromkeys(range(groups))),
+            node_requests=self,
+            catalog=SimpleNamespace(map=lambda _: None),
+            cancel=self.cancel,
         )
 
     def clock(self) -> int:

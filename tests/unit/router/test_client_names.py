@@ -41,7 +41,8 @@ class Groups:
     def __init__(self, events: dict[int, Map | Exception]) -> None:
         self.events, self.answers = events, 0
         self.core = SimpleNamespace(
-            shard_map=Map(1, 1, 1, 2, 2, 2), cancel=lambda *_: None,
+            shard_map=Map(1, 1, 1, 2, 2, 2),
+            cancel=lambda *_: None,
             catalog=SimpleNamespace(map=lambda _: None, names=self.names),
             node_requests=SimpleNamespace(shard_map=lambda everywhere: None, admin=self.admin),
         )

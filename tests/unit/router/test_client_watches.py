@@ -102,7 +102,9 @@ async def test_a_watch_is_for_one_block_and_for_one_task() -> None:
 async def test_reads_at_every_level_and_positions_between_clients() -> None:
     cluster = ModelCluster()
     async with (
-        serving(cluster) as server, quorate.connect(server.url) as one, quorate.connect(server.url) as other,
+        serving(cluster) as server,
+        quorate.connect(server.url) as one,
+        quorate.connect(server.url) as other,
     ):
         mine, theirs = one.map("users"), other.map("users", read=SEQUENTIAL)
         assert await mine.position() is None

@@ -47,8 +47,12 @@ def test_a_stalled_reader_delays_no_writer_and_later_gets_whole_lines() -> None:
 def test_a_node_runs_on_when_its_log_cannot_be_written(tmp_path: Path) -> None:
     with open("/dev/full", "w") as full:
         done = subprocess.run(
-            [sys.executable, "-c", NODE, str(tmp_path)], stderr=full, stdout=subprocess.PIPE,
-            env=environment(), timeout=60, check=False,
+            [sys.executable, "-c", NODE, str(tmp_path)],
+            stderr=full,
+            stdout=subprocess.PIPE,
+            env=environment(),
+            timeout=60,
+            check=False,
         )
     assert (done.returncode, done.stdout) == (0, b"1\n2\n3\n")
 
@@ -74,8 +78,11 @@ def test_the_journal_gets_the_priority_of_each_line_and_nothing_else_does(is_jou
         found = os.fstat(writing.fileno())
         stream = f"{found.st_dev}:{found.st_ino + (not is_journal)}"
         done = subprocess.run(
-            [sys.executable, "-c", SERVICE], stderr=writing, env=environment(JOURNAL_STREAM=stream),
-            timeout=60, check=False,
+            [sys.executable, "-c", SERVICE],
+            stderr=writing,
+            env=environment(JOURNAL_STREAM=stream),
+            timeout=60,
+            check=False,
         )
         writing.close()
         with reading.makefile() as lines:

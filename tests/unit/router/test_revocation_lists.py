@@ -35,7 +35,11 @@ def create_chain(folder, *names):
         subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
         issuer, signing = signer or (subject, key)
         made = x509.CertificateBuilder(
-            issuer, subject, key.public_key(), x509.random_serial_number(), now - timedelta(days=1),
+            issuer,
+            subject,
+            key.public_key(),
+            x509.random_serial_number(),
+            now - timedelta(days=1),
             now + timedelta(days=9),
         ).add_extension(x509.BasicConstraints(name != names[-1], None), critical=True)
         text = made.sign(signing, hashes.SHA256()).public_bytes(Encoding.PEM)

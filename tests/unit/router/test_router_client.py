@@ -118,7 +118,7 @@ async def test_calls_on_one_handle_take_effect_in_the_order_started() -> None:
 
 @both_loops
 async def test_a_call_starts_at_the_time_of_its_own_pass_of_the_event_loop(
-    monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     begun: list[int] = []
     command = SessionCore.command
@@ -143,6 +143,7 @@ async def test_a_call_starts_at_the_time_of_its_own_pass_of_the_event_loop(
 async def test_the_client_reconnects_and_each_call_takes_effect_once() -> None:
     cluster = ModelCluster()
     async with serving(cluster) as server, quorate.connect(server.url) as client:
+
         async def work(counter: quorate.Counter) -> None:
             for _ in range(30):
                 await counter.increment()
@@ -256,7 +257,7 @@ async def test_a_released_lock_passes_to_the_next_client() -> None:
 
 @both_loops
 async def test_the_block_under_a_lock_is_cancelled_when_the_lease_is_lost(
-    monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with (
         stepped_clock(monkeypatch),
@@ -304,7 +305,7 @@ async def test_a_leaders_block_is_cancelled_when_another_client_deposes_it() -> 
 
 @both_loops
 async def test_keepalives_hold_a_lock_for_longer_than_the_sessions_timeout(
-    monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with (
         stepped_clock(monkeypatch),

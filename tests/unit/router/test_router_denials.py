@@ -69,7 +69,7 @@ def test_a_new_token_in_the_file_ends_no_watch_no_lock_and_no_call_that_waits() 
 
 @pytest.mark.parametrize("content", ["old", ""])
 def test_without_a_valid_token_calls_wait_for_the_stated_time_and_the_error_names_the_file(
-    content: str
+    content: str,
 ) -> None:
     secured = Secured()
     driver = secured.driver

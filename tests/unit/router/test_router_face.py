@@ -24,7 +24,11 @@ def run(code: str, folder: Path) -> subprocess.CompletedProcess[str]:
         f"sys.meta_path[:] = [finder for finder in sys.meta_path if 'ditable' not in repr(finder)]\n{code}"
     )
     return subprocess.run(
-        [sys.executable, str(program)], capture_output=True, text=True, timeout=GUARD_S, check=False,
+        [sys.executable, str(program)],
+        capture_output=True,
+        text=True,
+        timeout=GUARD_S,
+        check=False,
         cwd=folder,
     )
 

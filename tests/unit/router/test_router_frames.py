@@ -47,17 +47,14 @@ def test_requests_and_answers_survive_encoding() -> None:
 
 
 @pytest.mark.parametrize(
-    "payload",
-    [b"\0", b"\0\0\0\x0b" + bytes(11), b"\0\0\0\x0c" + bytes(11), b"\xff" * 16, bytes(17)],
+    "payload", [b"\0", b"\0\0\0\x0b" + bytes(11), b"\0\0\0\x0c" + bytes(11), b"\xff" * 16, bytes(17)]
 )
 def test_requests_cut_short_are_refused(payload: bytes) -> None:
     with pytest.raises(ProtocolError, match="request"):
         list(decode_requests(payload))
 
 
-@pytest.mark.parametrize(
-    "payload", [b"\0", b"\0\0\0\x07" + bytes(7), b"\0\0\0\x09" + bytes(8), b"\xff" * 12]
-)
+@pytest.mark.parametrize("payload", [b"\0", b"\0\0\0\x07" + bytes(7), b"\0\0\0\x09" + bytes(8), b"\xff" * 12])
 def test_answers_cut_short_are_refused(payload: bytes) -> None:
     with pytest.raises(ProtocolError, match="answer"):
         list(decode_answers(payload))

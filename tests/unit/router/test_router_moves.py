@@ -101,7 +101,8 @@ def test_a_position_skips_no_event_of_a_slot_that_left_before_its_former_group_s
     driver.wait(*(add(driver, ref) for ref in refs))
     moved, home = refs[0], cell_of(driver, refs[0]).owner
     here = next(
-        ref for ref in refs
+        ref
+        for ref in refs
         if cell_of(driver, ref).owner is home and cell_of(driver, ref) is not cell_of(driver, moved)
     )
     cluster.move(cell_of(driver, moved), next_group(cell_of(driver, moved)))
@@ -152,7 +153,8 @@ def test_a_client_keeps_what_it_holds_and_awaits_in_a_group_when_another_slot_le
     home = cell_of(driver, ref).owner
     driver.wait(*(add(driver, at) for at in counters))
     other = next(
-        at for at in counters
+        at
+        for at in counters
         if cell_of(driver, at).owner is home and cell_of(driver, at) is not cell_of(driver, ref)
     )
     cell = cell_of(driver, other)

@@ -36,10 +36,17 @@ def test_the_ipv6_wildcard_accepts_ipv4_clients_too() -> None:
     hosts = ["::", "0:0:0:0:0:0:0:0", "0", "::ffff:0.0.0.0"]
     done = subprocess.run(
         [*ISOLATED, sys.executable, "-P", "-c", LISTENING, *hosts],
-        env=environment(), stdout=subprocess.PIPE, text=True, timeout=GUARD_S, check=True,
+        env=environment(),
+        stdout=subprocess.PIPE,
+        text=True,
+        timeout=GUARD_S,
+        check=True,
     )
     assert done.stdout.splitlines() == [
-        ":: accepts 127.0.0.1", ":: accepts ::1",
-        "0:0:0:0:0:0:0:0 accepts 127.0.0.1", "0:0:0:0:0:0:0:0 accepts ::1",
-        "0 accepts 127.0.0.1", "::ffff:0.0.0.0 accepts 127.0.0.1",
+        ":: accepts 127.0.0.1",
+        ":: accepts ::1",
+        "0:0:0:0:0:0:0:0 accepts 127.0.0.1",
+        "0:0:0:0:0:0:0:0 accepts ::1",
+        "0 accepts 127.0.0.1",
+        "::ffff:0.0.0.0 accepts 127.0.0.1",
     ]

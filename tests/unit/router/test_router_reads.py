@@ -81,9 +81,7 @@ def follower_of(driver: Driver, ref: Reference) -> int:
 
 
 @pytest.mark.parametrize("level", [SEQUENTIAL, Causal(None), Stale(10.0)])
-def test_a_read_avoids_a_lagging_replica_and_never_returns_older_state(
-    level: ReadLevel,
-) -> None:
+def test_a_read_avoids_a_lagging_replica_and_never_returns_older_state(level: ReadLevel) -> None:
     cluster = ModelCluster()
     driver = connected(cluster)
     ref = counter("c")

@@ -58,7 +58,8 @@ def test_each_call_takes_effect_once_while_connections_and_leaders_change(seed: 
             left[ref] -= 1
             call = driver.command(ref, CounterOp.ADD, [1])
             driver.waiters[call] = lambda done: (
-                sums[ref].append(_NUMBER.unpack(done.answer.result)[0]), again(ref)
+                sums[ref].append(_NUMBER.unpack(done.answer.result)[0]),
+                again(ref),
             )
 
     def disturb() -> None:
@@ -496,7 +497,7 @@ def test_waiting_calls_fail_if_every_address_speaks_another_protocol() -> None:
     call = driver.command(counter("c"), CounterOp.ADD, [1])
     question = driver.core.node_requests.status(with_hashes=False)
     out = driver.core.poll(driver.now_ms)
-    (connection, address), = out.dial
+    ((connection, address),) = out.dial
     driver.core.connected(driver.now_ms, connection)
     driver.core.received(driver.now_ms, connection, b"HTTP/1.1 400 Bad Request\r\n\r\n")
     out = driver.core.poll(driver.now_ms)
@@ -521,7 +522,7 @@ def test_a_node_without_a_common_version_is_an_error_that_names_both_ranges(
 ) -> None:
     driver = Driver(ModelCluster())
     call = driver.command(counter("c"), CounterOp.ADD, [1])
-    (connection, address), = driver.core.poll(driver.now_ms).dial
+    ((connection, address),) = driver.core.poll(driver.now_ms).dial
     driver.core.connected(driver.now_ms, connection)
     driver.core.poll(driver.now_ms)
     welcome = Welcome(3, bytes(16), 1, bytes(16), 1, capabilities)
@@ -567,7 +568,8 @@ def test_calls_follow_their_slot_to_its_new_owner_in_a_newer_map() -> None:
     ref = next(ref for ref in map(counter, "abcdefgh") if _lives_in(driver, ref, 1))
     cluster.lead(1, 0)
     sent, unsent, query = (
-        driver.command(ref, CounterOp.ADD, [1]), driver.command(ref, CounterOp.ADD, [1]),
+        driver.command(ref, CounterOp.ADD, [1]),
+        driver.command(ref, CounterOp.ADD, [1]),
         driver.query(ref, CounterQuery.GET, []),
     )
     driver.pass_ms(50)
@@ -576,9 +578,7 @@ def test_calls_follow_their_slot_to_its_new_owner_in_a_newer_map() -> None:
     cluster.groups[GroupId(2)] = ModelGroup(GroupId(2), list(range(SLOTS)), [1, 2, 3])
     cluster.groups[GroupId(2)].leader = leader
     old = cluster.map
-    cluster.map = ShardMap(
-        2, old.cluster_id, old.salt, old.nodes, old.groups, [2] * SLOTS, old.epochs
-    )
+    cluster.map = ShardMap(2, old.cluster_id, old.salt, old.nodes, old.groups, [2] * SLOTS, old.epochs)
     driver.wait(sent, unsent, query)
     assert number(driver, ref) == 2
 

@@ -78,11 +78,14 @@ def test_a_map_must_have_every_slot() -> None:
 
 def test_names_partitions_and_keys_have_slots_that_never_change() -> None:
     assert slot_of_name(b"salt", "", "users") == xxh3_64_intdigest(b"salt\0users") % 16384 == 5020
-    routing_key = bytes.fromhex("0001" "0000000000000002")
+    routing_key = bytes.fromhex("00010000000000000002")
     first = xxh3_64_intdigest(b"salt" + routing_key) % 16384
     primitive = PrimitiveId(SlotId(1), Revision(2))
     assert [slot_of_partition(b"salt", primitive, at) for at in (0, 3, 16383 - first, 16384 - first)] == [
-        first, first + 3, 16383, 0
+        first,
+        first + 3,
+        16383,
+        0,
     ]
     assert partition_of_key(b"salt", b"\x03alice", 16) == xxh3_64_intdigest(b"salt\x03alice") % 16
 

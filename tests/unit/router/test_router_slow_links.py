@@ -140,9 +140,11 @@ def test_a_late_confirmation_of_the_lease_repeats_no_large_value() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells it")
 def test_the_system_tells_how_much_has_arrived() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(
-        server.getsockname()
-    ) as near, server.accept()[0] as far:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as near,
+        server.accept()[0] as far,
+    ):
         before = delivered_bytes(near.fileno())
         near.sendall(bytes(10_000))
         far.recv(10_000, socket.MSG_WAITALL)

@@ -1,5 +1,5 @@
-"""Watches of a session core against a model cluster: each event arrives once and in order, under faults too.
-"""
+"""Watches of a session core against a model cluster: each event arrives once and in order, under faults
+too."""
 
 from __future__ import annotations
 
@@ -441,13 +441,18 @@ def test_streams_follow_their_slots_to_other_groups() -> None:
     asked = cluster.streams.asked
     old = cluster.map
     owners = [3 - group for group in old.owners]
-    driver.core._cluster.on_map(driver.now_ms, [], ShardMap(
-        2, old.cluster_id, old.salt, old.nodes, old.groups, owners, [2] * len(owners), old.leaders
-    ).encode())
+    driver.core._cluster.on_map(
+        driver.now_ms,
+        [],
+        ShardMap(
+            2, old.cluster_id, old.salt, old.nodes, old.groups, owners, [2] * len(owners), old.leaders
+        ).encode(),
+    )
     driver.pass_ms(10)
     assert {stream.partition: 3 - stream.session.group for stream in made.streams if stream.session} == before
     assert {one.session for group in driver.core.watches.streams.values() for one in group} == {
-        driver.core.groups[GroupId(1)], driver.core.groups[GroupId(2)]
+        driver.core.groups[GroupId(1)],
+        driver.core.groups[GroupId(2)],
     }
     assert cluster.streams.asked >= asked + 16
     assert not [one for one in cluster.streams.streams if one.request.epoch == 1]
@@ -461,10 +466,13 @@ FAULTS: list[Callable[[random.Random, ModelCluster, Driver], None]] = [
         rng.randrange(1, 3), rng.randrange(1, 4), lags=rng.randrange(2) == 0
     ),
     lambda rng, cluster, driver: driver.stand_still(rng.randrange(100, 3000)),
-    lambda rng, cluster, driver: [
-        cluster.streams.end(stream, rng.choice((Code.UNAVAILABLE, Code.OVERLOADED, Code.WRONG_SLOT)))
-        for stream in rng.sample(cluster.streams.streams, min(2, len(cluster.streams.streams)))
-    ][:0] and None,
+    lambda rng, cluster, driver: (
+        [
+            cluster.streams.end(stream, rng.choice((Code.UNAVAILABLE, Code.OVERLOADED, Code.WRONG_SLOT)))
+            for stream in rng.sample(cluster.streams.streams, min(2, len(cluster.streams.streams)))
+        ][:0]
+        and None
+    ),
 ]
 
 

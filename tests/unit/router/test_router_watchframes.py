@@ -49,8 +49,19 @@ def test_a_watch_request_survives_encoding() -> None:
 
 @pytest.mark.parametrize(
     "wrong",
-    [{"watch": -1}, {"group": 1 << 32}, {"slot": "1"}, {"after": -2}, {"after": None}, {"flags": 4},
-     {"filter": "a"}, {"filter": bytes(2000)}, {"credit": 1 << 41}, {"type": 256}, {"partition": True}],
+    [
+        {"watch": -1},
+        {"group": 1 << 32},
+        {"slot": "1"},
+        {"after": -2},
+        {"after": None},
+        {"flags": 4},
+        {"filter": "a"},
+        {"filter": bytes(2000)},
+        {"credit": 1 << 41},
+        {"type": 256},
+        {"partition": True},
+    ],
 )
 def test_a_malformed_watch_request_is_refused(wrong: dict[str, object]) -> None:
     with pytest.raises(ProtocolError, match="WATCH"):
@@ -66,7 +77,8 @@ def test_events_of_several_watches_survive_encoding_with_their_sizes() -> None:
     frame = encode_events(parts)
     assert frame[4] == FrameKind.EVENTS
     assert list(decode_events(frame[HEADER_BYTES:])) == [
-        (1, first, EVENT_OVERHEAD_BYTES + 8), (1, second, EVENT_OVERHEAD_BYTES + 3),
+        (1, first, EVENT_OVERHEAD_BYTES + 8),
+        (1, second, EVENT_OVERHEAD_BYTES + 3),
         (2, third, EVENT_OVERHEAD_BYTES + 3),
     ]
 

@@ -55,9 +55,11 @@ class WholeCounterMapModel(Model):
         match call.op:
             case "size" | "total":
                 returned, counts = number(call, call.result), call.op == "size"
-                return looks(lambda state: returned == (
-                    len(state[0]) if counts else sum([held for _, held in state[0]])
-                ))
+                return looks(
+                    lambda state: (
+                        returned == (len(state[0]) if counts else sum([held for _, held in state[0]]))
+                    )
+                )
             case "items" | "most_common":
                 return _listed(call)
             case "get_many":
@@ -187,8 +189,8 @@ KIND: Final = Kind(
     },
     model=lambda calls: WholeCounterMapModel(),
     key_model=NumberModel,
-    whole=frozenset({
-        "size", "total", "clear", "items", "most_common", "get_many", "add_many", "remove_zeros",
-    }),
+    whole=frozenset(
+        {"size", "total", "clear", "items", "most_common", "get_many", "add_many", "remove_zeros"}
+    ),
     revisions=frozenset({"set"}),
 )

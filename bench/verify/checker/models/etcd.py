@@ -179,14 +179,21 @@ def _holds(entries: Entries, check: EtcdCheck) -> bool:
 
 def _relates(check: EtcdCheck, found: EtcdEntry) -> bool:
     own: Any = {
-        EtcdTarget.VERSION: found.version, EtcdTarget.CREATE: found.create_revision,
-        EtcdTarget.MOD: found.mod_revision, EtcdTarget.VALUE: found.value, EtcdTarget.LEASE: found.lease,
+        EtcdTarget.VERSION: found.version,
+        EtcdTarget.CREATE: found.create_revision,
+        EtcdTarget.MOD: found.mod_revision,
+        EtcdTarget.VALUE: found.value,
+        EtcdTarget.LEASE: found.lease,
     }[check.target]
     given: Any = check.value if check.target == EtcdTarget.VALUE else check.number
-    return bool({
-        EtcdRelation.EQUAL: own == given, EtcdRelation.NOT_EQUAL: own != given,
-        EtcdRelation.GREATER: own > given, EtcdRelation.LESS: own < given,
-    }[check.relation])
+    return bool(
+        {
+            EtcdRelation.EQUAL: own == given,
+            EtcdRelation.NOT_EQUAL: own != given,
+            EtcdRelation.GREATER: own > given,
+            EtcdRelation.LESS: own < given,
+        }[check.relation]
+    )
 
 
 def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
@@ -194,8 +201,10 @@ def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
     if asked.flags & EtcdFlag.COUNT_ONLY:
         return EtcdPage((), len(there), True, b"")
     found = [
-        one for one in there
-        if one.mod_revision >= asked.min_mod and one.create_revision >= asked.min_create
+        one
+        for one in there
+        if one.mod_revision >= asked.min_mod
+        and one.create_revision >= asked.min_create
         and one.mod_revision <= (asked.max_mod or one.mod_revision)
         and one.create_revision <= (asked.max_create or one.create_revision)
     ]
@@ -281,8 +290,12 @@ def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry],
 
 
 _PLAIN: Final = {
-    **LEASES_AND_HISTORY, "grant": Shape(2, 2), "transact": Shape(2, 3), "range": Shape(1, 1, True),
-    "size": Shape(1, 1, True), "change": Shape(1, 1, True),
+    **LEASES_AND_HISTORY,
+    "grant": Shape(2, 2),
+    "transact": Shape(2, 3),
+    "range": Shape(1, 1, True),
+    "size": Shape(1, 1, True),
+    "change": Shape(1, 1, True),
 }
 
 KIND: Final = Kind(

@@ -51,8 +51,15 @@ class GroupModel(Model):
 def _as_lock(call: Call) -> Call:
     """The call as one on a lock."""
     found = Call(
-        call.process, call.start_us, call.kind, call.name, op=_AS_LOCK.get(call.op, call.op),
-        args=[] if call.op in _AS_LOCK else call.args, read=call.read, extra=call.extra, line=call.line,
+        call.process,
+        call.start_us,
+        call.kind,
+        call.name,
+        op=_AS_LOCK.get(call.op, call.op),
+        args=[] if call.op in _AS_LOCK else call.args,
+        read=call.read,
+        extra=call.extra,
+        line=call.line,
     )
     found.end_line, found.end_us, found.outcome = call.end_line, call.end_us, call.outcome
     found.result, found.error, found.position = call.result, call.error, call.position
@@ -64,9 +71,7 @@ def _within(id: str, change: Step) -> Step:
 
     def step(state: State) -> States:
         locks = dict(state)
-        return tuple(
-            tuple(sorted({**locks, id: after}.items())) for after in change(locks.get(id, FREE))
-        )
+        return tuple(tuple(sorted({**locks, id: after}.items())) for after in change(locks.get(id, FREE)))
 
     return step
 
@@ -91,7 +96,11 @@ class MessagesModel(StagedModel):
                     return None
                 metadata, grace = [*more, None, None][:2]
                 it.members[key] = {
-                    "id": id, "metadata": metadata, "token": token_of(call), "is_lost": False, "grace": grace,
+                    "id": id,
+                    "metadata": metadata,
+                    "token": token_of(call),
+                    "is_lost": False,
+                    "grace": grace,
                 }
                 return token_of(call)
             case "member", _:
@@ -164,8 +173,13 @@ def _listed(member: dict[str, Any]) -> dict[str, Any]:
 
 
 _PLAIN: Final = {
-    "members": Shape(0, 0, True), "forget": Shape(1, 1), "update": Shape(2, 2), "send": Shape(2, 2),
-    "send_any": Shape(1, 1), "receive": Shape(1, 1), "acknowledge": Shape(3, 3),
+    "members": Shape(0, 0, True),
+    "forget": Shape(1, 1),
+    "update": Shape(2, 2),
+    "send": Shape(2, 2),
+    "send_any": Shape(1, 1),
+    "receive": Shape(1, 1),
+    "acknowledge": Shape(3, 3),
 }
 
 KIND: Final = Kind(

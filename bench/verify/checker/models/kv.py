@@ -40,12 +40,13 @@ _BEYOND: Final = b"\xff"
 # --- As written in histories --------------------------------------------------------------------------
 
 
-def spelled(
-    checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()
-) -> list[Any]:
+def spelled(checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()) -> list[Any]:
     """The arguments of a transaction, as histories have them."""
-    return [[words for check in checks for words in _check_words(check)],
-            [_step_words(step) for step in then], [_step_words(step) for step in otherwise]]
+    return [
+        [words for check in checks for words in _check_words(check)],
+        [_step_words(step) for step in then],
+        [_step_words(step) for step in otherwise],
+    ]
 
 
 def _check_words(check: Check) -> list[list[Any]]:
@@ -224,7 +225,9 @@ def _transaction(call: Call) -> Transaction:
     if call.op == "remove":
         gone = [_made_check(call, [key, "revision", "=", args[1]])] if len(args) > 1 else []
         return Transaction(
-            gone, [_made_step(call, ["remove", key])], [],
+            gone,
+            [_made_step(call, ["remove", key])],
+            [],
             lambda held, results: truth(call) is (held and results[0]),
         )
     put = [_made_step(call, ["put", *args[:2]])]
@@ -267,8 +270,11 @@ def _agrees(got: Any, held: bool, results: list[Any]) -> bool:
 def _fits(mine: Any, got: Any) -> bool:
     if isinstance(mine, Entry):
         return (
-            isinstance(got, dict) and freeze(got["value"]) == mine.value and got["changes"] == mine.changes
-            and mine.revision in (None, got["revision"]) and mine.created in (None, got["created"])
+            isinstance(got, dict)
+            and freeze(got["value"]) == mine.value
+            and got["changes"] == mine.changes
+            and mine.revision in (None, got["revision"])
+            and mine.created in (None, got["created"])
         )
     if not isinstance(mine, tuple):
         return bool(mine is got)
@@ -414,13 +420,22 @@ def _made(held: dict[str, Any], call: Call, what: str, content: Any) -> Any:
 
 
 LEASES_AND_HISTORY: Final = {
-    "renew": Shape(1, 1), "revoke": Shape(1, 1), "lease": Shape(1, 1, True), "leases": Shape(0, 0, True),
-    "lease_keys": Shape(1, 1, True), "compact": Shape(1, 1), "history": Shape(0, 0, True),
+    "renew": Shape(1, 1),
+    "revoke": Shape(1, 1),
+    "lease": Shape(1, 1, True),
+    "leases": Shape(0, 0, True),
+    "lease_keys": Shape(1, 1, True),
+    "compact": Shape(1, 1),
+    "history": Shape(0, 0, True),
 }
 """Operations of the plain models of both kinds of key spaces."""
 _PLAIN: Final = {
-    **LEASES_AND_HISTORY, "grant": Shape(1, 1), "put_leased": Shape(3, 3), "keep_history": Shape(1, 1),
-    "items": Shape(1, 1, True), "listed": Shape(0, 0, True),
+    **LEASES_AND_HISTORY,
+    "grant": Shape(1, 1),
+    "put_leased": Shape(3, 3),
+    "keep_history": Shape(1, 1),
+    "items": Shape(1, 1, True),
+    "listed": Shape(0, 0, True),
 }
 
 KIND: Final = Kind(

@@ -91,8 +91,13 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
 
 
 _PLAIN: Final = {
-    "trim": Shape(1, 1), "size": Shape(0, 0, True), "save": Shape(2, 2), "saved": Shape(1, 1, True),
-    "forget": Shape(1, 1), "consumers": Shape(0, 0, True), "retain": Shape(1, 1),
+    "trim": Shape(1, 1),
+    "size": Shape(0, 0, True),
+    "save": Shape(2, 2),
+    "saved": Shape(1, 1, True),
+    "forget": Shape(1, 1),
+    "consumers": Shape(0, 0, True),
+    "retain": Shape(1, 1),
     "listed": Shape(0, 0, True),
 }
 

@@ -184,7 +184,8 @@ def order(moves: Sequence[Move]) -> list[Move]:
         seen = {value for move in moves if not move.call.is_unknown for value in returned(move.call)}
         seen |= {NULL}
         moves = [
-            move for move in moves
+            move
+            for move in moves
             if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
         ]
     pairs = _pairs(moves)

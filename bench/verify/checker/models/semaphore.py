@@ -66,9 +66,11 @@ class PermitsModel(GrantsModel):
 
     def _acquire(self, call: Call, permits: int) -> Effect:
         if call.is_unknown:
-            return Effect(lambda state: tuple(
-                one._replace(loose=tuple(sorted((*one.loose, permits)))) for one in _free(state, permits)
-            ))
+            return Effect(
+                lambda state: tuple(
+                    one._replace(loose=tuple(sorted((*one.loose, permits)))) for one in _free(state, permits)
+                )
+            )
         if call.result is None and call.op.startswith("try_"):
             if self._is_crowded(call):
                 return Effect(lambda state: (state,))

@@ -13,7 +13,12 @@ _PLAIN: Final = {**MAP_OPERATIONS, "compare_and_set": Shape(3, 3), "increment": 
 KIND: Final = Kind(
     name="sorted_map",
     operations={
-        **QUERIES, **CHANGES, **_PLAIN, "get": Shape(1, 1, True), "put": Shape(2, 2), "append": Shape(2, 2),
+        **QUERIES,
+        **CHANGES,
+        **_PLAIN,
+        "get": Shape(1, 1, True),
+        "put": Shape(2, 2),
+        "append": Shape(2, 2),
     },
     model=lambda calls: OrderModel(calls, has_values=True),
     revisions=frozenset({"put"}),

@@ -207,7 +207,8 @@ def _if_applied(call: Call, steps: Sequence[_Placed]) -> list[tuple[int, Step]]:
     """The changes of steps whose results are unknown."""
     return [
         (one.part, _or_from_limbo(_unknown(call, one)) if one.step[2] == "poll" else _unknown(call, one))
-        for one in steps if not is_query(one.step)
+        for one in steps
+        if not is_query(one.step)
     ]
 
 

@@ -164,7 +164,10 @@ def _pairs(call: Call) -> list[Any]:
 _PLAIN: Final = {
     **dict.fromkeys(("tasks", "dead_letters", "limits", "stats"), Shape(0, 0, True)),
     **dict.fromkeys(("complete_many", "retry", "set_limits", "expire"), Shape(1, 1)),
-    "submit_many": Shape(4, 4), "try_take": Shape(0, 0), "extend": Shape(3, 3), "clear": Shape(0, 1),
+    "submit_many": Shape(4, 4),
+    "try_take": Shape(0, 0),
+    "extend": Shape(3, 3),
+    "clear": Shape(0, 1),
     "get": Shape(1, 1, True),
 }
 

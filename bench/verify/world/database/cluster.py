@@ -47,8 +47,16 @@ class DatabaseCluster(Hosts[bytes, Any]):
     nodes stay unused."""
 
     def __init__(
-        self, heap: Heap, trace: Trace, seed: Seed, *, processes: int, groups: int,
-        settings: RoleSettings, ballast_bytes: int = 0, machines: Mapping[str, Sequence[int]] | None = None,
+        self,
+        heap: Heap,
+        trace: Trace,
+        seed: Seed,
+        *,
+        processes: int,
+        groups: int,
+        settings: RoleSettings,
+        ballast_bytes: int = 0,
+        machines: Mapping[str, Sequence[int]] | None = None,
     ) -> None:
         """``settings``: those of all processes, except for their names and addresses."""
         super().__init__(heap, trace, seed, processes, start_ms=START_MS, loose=lambda section: False)
@@ -146,7 +154,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
     def _entered(self, node: NodeId, record: Record) -> Commit:
         self.trace(
-            "db", f"record {record.seq} by n{node}, base {record.base}, {len(record.body)} bytes, "
+            "db",
+            f"record {record.seq} by n{node}, base {record.base}, {len(record.body)} bytes, "
             f"{xxh3_64_intdigest(record.body):016x}{', turns' if record.turns else ''}",
         )
         commit = self._checks.entered(record)
@@ -154,8 +163,11 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.events["records sent again"] += is_repeated
         is_cut = record.body.startswith(steps.MORE)
         points = {
-            "committed": True, "taken_over": record.writer != self.server.rows[-2].record.writer,
-            "in_message": is_cut, "copy_begun": record.turns, "repairing": is_repeated,
+            "committed": True,
+            "taken_over": record.writer != self.server.rows[-2].record.writer,
+            "in_message": is_cut,
+            "copy_begun": record.turns,
+            "repairing": is_repeated,
             "in_copy": record.base < self.server.rows[-1].began,
         }
         try:
@@ -224,7 +236,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
                 process.compare_ms = 0
         roles = sorted(one.roles.role for one in processes)
         return (
-            len(self._serving) == 1 and roles == [ACTIVE, *[STANDBY] * (len(self.nodes) - 1)]
+            len(self._serving) == 1
+            and roles == [ACTIVE, *[STANDBY] * (len(self.nodes) - 1)]
             and all(one.compare_ms and not one.roles.problem for one in processes)
         )
 
@@ -287,7 +300,9 @@ def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:
     if random.random() < 0.1:
         return settings
     return replace(
-        settings, turn_bytes=random.choice((1000, 1000, 1 << 20)), slice_bytes=random.choice((2000, 50_000)),
+        settings,
+        turn_bytes=random.choice((1000, 1000, 1 << 20)),
+        slice_bytes=random.choice((2000, 50_000)),
         kept_bytes=random.choice((0, 50_000, 1 << 20, 1 << 24)),
         body_bytes=random.choice((6000, 30_000, 1 << 20)),
     )

@@ -36,8 +36,7 @@ class Quality:
 
 @dataclass(slots=True)
 class Conditions:
-    """The present faults of the link to the database. Faults of one kind may overlap, so most are counted.
-    """
+    """The present faults of the link to the database. Faults of one kind may overlap, so most are counted."""
 
     quality: Quality = Quality()
     outages: int = 0
@@ -72,8 +71,14 @@ class SimJournal:
     """See :class:`quorate.shards.storage.database.journal.Journal`."""
 
     def __init__(
-        self, heap: Heap, random: Random, server: Server, conditions: Conditions, owner: Owner,
-        patience_ms: int, entered: Callable[[Record], Commit],
+        self,
+        heap: Heap,
+        random: Random,
+        server: Server,
+        conditions: Conditions,
+        owner: Owner,
+        patience_ms: int,
+        entered: Callable[[Record], Commit],
     ) -> None:
         """``patience_ms``: the timeout of a statement. ``entered`` is called for each new row."""
         self._heap: Final = heap

@@ -27,7 +27,8 @@ class Image:
     def __init__(self, cache: Cache) -> None:
         self.store: Final = cache.store
         self._rows: Final[dict[str, Iterable[tuple[bytes, object]]]] = {
-            "notes": [(b"", bytes(cache.notes.data))], "identity": [(b"", cache.identity)],
+            "notes": [(b"", bytes(cache.notes.data))],
+            "identity": [(b"", cache.identity)],
         }
         for family, name in enumerate(FAMILIES):
             rows = cache.store.rows(family, b"")

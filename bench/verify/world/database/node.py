@@ -25,8 +25,15 @@ class ActiveNode:
     """See :class:`quorate.bench.verify.world.wires.Server`. All processes run the node with the same id."""
 
     def __init__(
-        self, *, heap: Heap, clock: Clock, random: Random, store: ShippingStore, settings: EngineSettings,
-        in_process: Callable[[Action], None], requested: Callable[[int], None],
+        self,
+        *,
+        heap: Heap,
+        clock: Clock,
+        random: Random,
+        store: ShippingStore,
+        settings: EngineSettings,
+        in_process: Callable[[Action], None],
+        requested: Callable[[int], None],
     ) -> None:
         """``in_process`` runs an action unless the process is frozen or dead. ``requested`` gets the round of
         each request for a sync."""
@@ -36,7 +43,12 @@ class ActiveNode:
         self.clients: ClientEnd | None = None
         self.alive = True
         self.engine: Final = Engine(
-            node=self.node, boot_id=self.boot_id, store=store, clock=clock, random=random, settings=settings,
+            node=self.node,
+            boot_id=self.boot_id,
+            store=store,
+            clock=clock,
+            random=random,
+            settings=settings,
             level_raised=store.raise_level,
         )
         self._heap: Final = heap

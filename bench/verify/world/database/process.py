@@ -62,7 +62,12 @@ class SimProcess:
     """See :class:`quorate.shards.storage.database.roles.Host`."""
 
     def __init__(
-        self, number: NodeId, shared: Shared, settings: RoleSettings, clock: Clock, random: Random,
+        self,
+        number: NodeId,
+        shared: Shared,
+        settings: RoleSettings,
+        clock: Clock,
+        random: Random,
         directory: CacheDirectory,
     ) -> None:
         self.number: Final = number
@@ -217,8 +222,13 @@ class SimProcess:
             shared.trace(self._who, "starts the node")
             settings = engine_settings(shared.engine, cluster)
             self.node = ActiveNode(
-                heap=shared.heap, clock=self._clock, random=Random(self._random.getrandbits(64)), store=store,
-                settings=settings, in_process=self.run, requested=self._request,
+                heap=shared.heap,
+                clock=self._clock,
+                random=Random(self._random.getrandbits(64)),
+                store=store,
+                settings=settings,
+                in_process=self.run,
+                requested=self._request,
             )
             self.node.start(self.roles.settings.address, shared.groups)
             shared.node_started(self.number)

@@ -29,7 +29,9 @@ from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier, Roun
 from quorate.router.client.client import Client
 
 _PARTIES: Final = Option(
-    "parties", Positive | None, None,
+    "parties",
+    Positive | None,
+    None,
     "Number of parties, 2 by default, if this command creates the barrier; it must match an existing one.",
 )
 
@@ -39,8 +41,13 @@ app: Final = commands.app
 
 @commands.job
 def run(
-    name: str, /, *command: CommandLine, parties: Positive | None = None,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+    name: str,
+    /,
+    *command: CommandLine,
+    parties: Positive | None = None,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Wait for all parties, run COMMAND, and wait until the commands of all parties have ended.
 

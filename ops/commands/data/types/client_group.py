@@ -42,8 +42,15 @@ _COLUMNS: Final = ("id", "metadata", Column("session"), "lost")
 
 @commands.job
 def join(
-    name: str, id: str, /, *command: CommandLine, metadata: str | None = None, text: Flag = False,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, stay: Seconds | None = None, grace: Seconds = GRACE_S,
+    name: str,
+    id: str,
+    /,
+    *command: CommandLine,
+    metadata: str | None = None,
+    text: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    stay: Seconds | None = None,
+    grace: Seconds = GRACE_S,
     common: Naming = NAMING,
 ) -> int:
     """Join a group, run COMMAND, and leave.

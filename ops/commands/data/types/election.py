@@ -44,8 +44,14 @@ app: Final = commands.app
 
 @commands.job
 def run(
-    name: str, /, *command: CommandLine, data: str | None = None, text: Flag = False,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+    name: str,
+    /,
+    *command: CommandLine,
+    data: str | None = None,
+    text: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Wait to become the leader, run COMMAND, and resign.
 
@@ -77,7 +83,13 @@ def run(
             yield term.term
 
     return run_holding(
-        "leadership of", name, command, hold, common, session_timeout=session_timeout, grace=grace,
+        "leadership of",
+        name,
+        command,
+        hold,
+        common,
+        session_timeout=session_timeout,
+        grace=grace,
         lost_by=(Deposed,),
     )
 

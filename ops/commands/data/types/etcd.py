@@ -77,7 +77,12 @@ Lease = Annotated[int, read_by(_read_lease, "ID")]
 
 @commands.create
 async def put(
-    entries: Etcd, key: str, value: str, /, *, lease: Lease | None = None,
+    entries: Etcd,
+    key: str,
+    value: str,
+    /,
+    *,
+    lease: Lease | None = None,
     if_revision: Annotated[Revision | None, Condition] = None,
 ) -> Answer:
     """Set the value of a key, and print its revision.
@@ -100,7 +105,12 @@ async def put(
 
 @commands.query
 async def get(
-    entries: Etcd, key: str, /, *, prefix: Flag = False, revision: Revision | None = None,
+    entries: Etcd,
+    key: str,
+    /,
+    *,
+    prefix: Flag = False,
+    revision: Revision | None = None,
     limit: Positive | None = None,
 ) -> Answer | Rows | None:
     """Print the value of a key.
@@ -153,8 +163,14 @@ async def remove(entries: Etcd, key: str, /, *, prefix: Flag = False) -> Answer:
 
 @commands.follow
 async def watch(
-    entries: Etcd, key: str | None = None, /, *, prefix: Flag = False, revision: Revision | None = None,
-    count: Positive | None = None, common: CommonOptions = DEFAULTS,
+    entries: Etcd,
+    key: str | None = None,
+    /,
+    *,
+    prefix: Flag = False,
+    revision: Revision | None = None,
+    count: Positive | None = None,
+    common: CommonOptions = DEFAULTS,
 ) -> int:
     """Print changes as they happen, until interrupted.
 

@@ -60,8 +60,12 @@ _COLUMNS: Final = ("key", "value", "revision")
 
 def _parts(key: Any, entry: KvEntry) -> Row:
     return {
-        "key": key, "value": entry.value, "revision": entry.revision, "created": entry.created,
-        "changes": entry.changes, "lease": entry.lease,
+        "key": key,
+        "value": entry.value,
+        "revision": entry.revision,
+        "created": entry.created,
+        "changes": entry.changes,
+        "lease": entry.lease,
     }
 
 
@@ -70,7 +74,12 @@ def _parts(key: Any, entry: KvEntry) -> Row:
 
 @commands.create
 async def put(
-    entries: Kv, key: KeyArgument, value: ValueArgument, /, *, lease: Positive | None = None,
+    entries: Kv,
+    key: KeyArgument,
+    value: ValueArgument,
+    /,
+    *,
+    lease: Positive | None = None,
     if_absent: Annotated[Flag, Condition] = False,
     if_revision: Annotated[Revision | None, Condition] = None,
 ) -> Answer:
@@ -102,8 +111,14 @@ async def get(entries: Kv, key: KeyArgument, /, *, revision: Revision | None = N
 
 @commands.query
 async def items(
-    entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
-    prefix: Prefix | None = None, revision: Revision | None = None, limit: Positive | None = None,
+    entries: Kv,
+    /,
+    *,
+    start: KeyArgument | None = None,
+    end: KeyArgument | None = None,
+    prefix: Prefix | None = None,
+    revision: Revision | None = None,
+    limit: Positive | None = None,
     reverse: Flag = False,
 ) -> Rows:
     """List entries in order, all as they were at one revision.
@@ -113,16 +128,12 @@ async def items(
     revision
         As they were at this revision.
     """
-    pages = entries.pages(
-        start, end, prefix=_prefix(prefix), revision=revision, limit=limit, reverse=reverse
-    )
+    pages = entries.pages(start, end, prefix=_prefix(prefix), revision=revision, limit=limit, reverse=reverse)
     return Rows(_COLUMNS, rows_of(pages, lambda item: _parts(*item)))
 
 
 @commands.query
-async def size(
-    entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None
-) -> Answer:
+async def size(entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None) -> Answer:
     """Print the number of entries."""
     return answer_with(name=entries.name, size=await entries.size(prefix=_prefix(prefix), revision=revision))
 
@@ -142,7 +153,11 @@ async def remove(
 
 @commands.change
 async def remove_range(
-    entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
+    entries: Kv,
+    /,
+    *,
+    start: KeyArgument | None = None,
+    end: KeyArgument | None = None,
     prefix: KeyArgument | None = None,
 ) -> Answer:
     """Remove all entries of a range, or those with a prefix, at once.

@@ -20,7 +20,9 @@ from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.types.latch.handle import Latch
 
 _COUNT: Final = Option(
-    "count", Positive | None, None,
+    "count",
+    Positive | None,
+    None,
     "First count, 1 by default, if this command creates the latch; an existing one must have the same.",
 )
 

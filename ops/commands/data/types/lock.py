@@ -84,10 +84,15 @@ app: Final = commands.app
 
 @commands.job
 def run(
-    name: str, /, *command: CommandLine,
+    name: str,
+    /,
+    *command: CommandLine,
     also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
-    delay: Seconds | None = None, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Naming = NAMING,
+    delay: Seconds | None = None,
+    no_wait: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Acquire a lock, run COMMAND, and release the lock.
 
@@ -130,8 +135,14 @@ def run(
         return held
 
     return run_holding(
-        "locks" if also else "lock", ", ".join(names), command, holding(ask), common,
-        session_timeout=session_timeout, grace=grace, job=job,
+        "locks" if also else "lock",
+        ", ".join(names),
+        command,
+        holding(ask),
+        common,
+        session_timeout=session_timeout,
+        grace=grace,
+        job=job,
     )
 
 

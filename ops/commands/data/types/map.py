@@ -83,8 +83,14 @@ app: Final = commands.app
 
 @commands.create
 async def put(
-    entries: Map, key: KeyArgument, value: ValueArgument, /, *, ttl: Seconds | None = None,
-    prev: Flag = False, if_absent: Annotated[Flag, Condition] = False,
+    entries: Map,
+    key: KeyArgument,
+    value: ValueArgument,
+    /,
+    *,
+    ttl: Seconds | None = None,
+    prev: Flag = False,
+    if_absent: Annotated[Flag, Condition] = False,
     if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
 ) -> Answer:
@@ -123,7 +129,11 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
 
 @commands.change
 async def remove(
-    entries: Map, key: KeyArgument, /, *, if_revision: Annotated[Revision | None, Condition] = None,
+    entries: Map,
+    key: KeyArgument,
+    /,
+    *,
+    if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
 ) -> Answer:
     """Remove a key.
@@ -234,5 +244,8 @@ declare_watch(commands, keyed=True)
 
 def _parts(entry: Entry) -> Row:
     return {
-        "value": entry.value, "revision": entry.revision, "created": entry.created, "expires": entry.expires
+        "value": entry.value,
+        "revision": entry.revision,
+        "created": entry.created,
+        "expires": entry.expires,
     }

@@ -38,7 +38,9 @@ from quorate.ops.commands.data.typed import Commands, Option, declare_contents
 from quorate.primitives.types.queue.handle import Queue, QueueFull
 
 _CAPACITY: Final = Option(
-    "capacity", Positive | None, None,
+    "capacity",
+    Positive | None,
+    None,
     "Most elements the queue may hold, if this command creates it; an existing one must have the same.",
 )
 

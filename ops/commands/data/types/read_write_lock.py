@@ -37,8 +37,13 @@ app: Final = commands.app
 
 @commands.job
 def read(
-    name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Naming = NAMING,
+    name: str,
+    /,
+    *command: CommandLine,
+    no_wait: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Acquire a lock for reading, together with other readers, run COMMAND, and release the lock.
 
@@ -57,8 +62,13 @@ def read(
 
 @commands.job
 def write(
-    name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Naming = NAMING,
+    name: str,
+    /,
+    *command: CommandLine,
+    no_wait: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Acquire a lock for writing, alone, run COMMAND, and release the lock.
 
@@ -87,6 +97,8 @@ def _hold(name: str, *, writes: bool, no_wait: bool) -> Hold:
 @commands.query
 async def holders(lock: ReadWriteLock, /, *, limit: Positive | None = None) -> Rows:
     """List the holders of a lock: session, fencing token, and whether they write."""
-    rows = ({"session": one.session, "token": one.token, "writes": one.writes}
-            async for one in first(lock.holders(), limit))
+    rows = (
+        {"session": one.session, "token": one.token, "writes": one.writes}
+        async for one in first(lock.holders(), limit)
+    )
     return Rows(("session", "token", "writes"), rows)

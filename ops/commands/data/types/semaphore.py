@@ -32,8 +32,14 @@ app: Final = commands.app
 
 @commands.job
 def run(
-    name: str, /, *command: CommandLine, permits: Positive | None = None, count: Positive = 1,
-    no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S,
+    name: str,
+    /,
+    *command: CommandLine,
+    permits: Positive | None = None,
+    count: Positive = 1,
+    no_wait: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
     common: Naming = NAMING,
 ) -> int:
     """Take a permit, run COMMAND, and release the permit.
@@ -83,8 +89,10 @@ async def show(semaphore: Semaphore) -> Answer:
 @commands.query
 async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> Rows:
     """List who holds permits: session, fencing token and number of permits."""
-    rows = ({"session": one.session, "token": one.token, "permits": one.count}
-            async for one in first(semaphore.holders(), limit))
+    rows = (
+        {"session": one.session, "token": one.token, "permits": one.count}
+        async for one in first(semaphore.holders(), limit)
+    )
     return Rows(("session", "token", "permits"), rows)
 
 

@@ -36,7 +36,12 @@ app: Final = commands.app
 
 @commands.create
 async def create(
-    tree: Tree, path: str, value: ValueArgument = None, /, *, recursive: Flag = False,
+    tree: Tree,
+    path: str,
+    value: ValueArgument = None,
+    /,
+    *,
+    recursive: Flag = False,
     sequential: Flag = False,
 ) -> Answer:
     """Create a node, and print its path.
@@ -73,7 +78,11 @@ async def get(tree: Tree, path: str, /) -> Answer | None:
 
 @commands.change
 async def set_(
-    tree: Tree, path: str, value: ValueArgument, /, *,
+    tree: Tree,
+    path: str,
+    value: ValueArgument,
+    /,
+    *,
     if_revision: Annotated[Revision | None, Condition] = None,
 ) -> Answer:
     """Set the value of an existing node, and print its revision.

@@ -41,7 +41,10 @@ async def get(value: Value) -> Answer | None:
     if entry is None:
         return None
     record = {
-        "name": value.name, "value": entry.value, "revision": entry.revision, "created": entry.created,
+        "name": value.name,
+        "value": entry.value,
+        "revision": entry.revision,
+        "created": entry.created,
         "expires": entry.expires,
     }
     return Answer(record, show(entry.value))
@@ -49,7 +52,11 @@ async def get(value: Value) -> Answer | None:
 
 @commands.change
 async def set_(
-    cell: Value, value: ValueArgument, /, *, ttl: Seconds | None = None,
+    cell: Value,
+    value: ValueArgument,
+    /,
+    *,
+    ttl: Seconds | None = None,
     if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
 ) -> Answer:

@@ -63,7 +63,9 @@ from quorate.primitives.types.work_queue.handle import Task, WorkQueue
 from quorate.router.client.client import Client
 
 _ATTEMPTS: Final = Option(
-    "attempts", Positive | None, None,
+    "attempts",
+    Positive | None,
+    None,
     "Most attempts of a task, if this command creates the queue; an existing one must have the same.",
 )
 _COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
@@ -75,8 +77,13 @@ app: Final = commands.app
 
 @commands.create
 async def submit(
-    queue: WorkQueue, value: ValueArgument, /, *more: ValueArgument, priority: Whole = 0,
-    delay: Seconds = 0.0, ttl: Seconds | None = None,
+    queue: WorkQueue,
+    value: ValueArgument,
+    /,
+    *more: ValueArgument,
+    priority: Whole = 0,
+    delay: Seconds = 0.0,
+    ttl: Seconds | None = None,
 ) -> Answer:
     """Add tasks, and print the id of the first one; the ids of the others follow it.
 
@@ -101,8 +108,13 @@ _VARIABLE_BYTES_MAX: Final = 100_000
 
 @commands.job
 def run(
-    name: str, /, *command: CommandLine, retry_in: Seconds = 1.0,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+    name: str,
+    /,
+    *command: CommandLine,
+    retry_in: Seconds = 1.0,
+    session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
 ) -> int:
     """Take a task, and run COMMAND with it.
 
@@ -210,7 +222,12 @@ async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
 
 @commands.create
 async def set_limits(
-    queue: WorkQueue, /, *, rate: Positive | None = None, per: Seconds = 1.0, burst: Positive | None = None,
+    queue: WorkQueue,
+    /,
+    *,
+    rate: Positive | None = None,
+    per: Seconds = 1.0,
+    burst: Positive | None = None,
     running: Whole | None = None,
 ) -> Answer:
     """Limit what all workers together get. A limit that is left out is removed.

@@ -123,8 +123,14 @@ class Channel(StdChannel):
 
     @_calling
     def queue_declare(
-        self, queue: str = "", passive: bool = False, durable: bool = False, exclusive: bool = False,
-        auto_delete: bool = False, arguments: Mapping[str, Any] | None = None, **_: Any,
+        self,
+        queue: str = "",
+        passive: bool = False,
+        durable: bool = False,
+        exclusive: bool = False,
+        auto_delete: bool = False,
+        arguments: Mapping[str, Any] | None = None,
+        **_: Any,
     ) -> Any:
         """Creates a queue. Returns its name, and the numbers of ready messages and of waiting consumers."""
         connection, arguments, queue = self._open, arguments or {}, queue or f"amq.gen-{uuid4().hex}"
@@ -227,20 +233,33 @@ class Channel(StdChannel):
     # --- Publishing -----------------------------------------------------------------------------------
 
     def prepare_message(
-        self, body: Any, priority: int | None = None, content_type: str | None = None,
-        content_encoding: str | None = None, headers: dict[str, Any] | None = None,
+        self,
+        body: Any,
+        priority: int | None = None,
+        content_type: str | None = None,
+        content_encoding: str | None = None,
+        headers: dict[str, Any] | None = None,
         properties: dict[str, Any] | None = None,
     ) -> dict[str, Any]:
         """Returns the argument for :meth:`basic_publish`."""
         return {
-            "body": body, "content_type": content_type, "content_encoding": content_encoding,
-            "headers": headers or {}, "properties": {"priority": priority, **(properties or {})},
+            "body": body,
+            "content_type": content_type,
+            "content_encoding": content_encoding,
+            "headers": headers or {},
+            "properties": {"priority": priority, **(properties or {})},
         }
 
     @_calling
     def basic_publish(
-        self, message: dict[str, Any], exchange: str = "", routing_key: str = "", mandatory: bool = False,
-        timeout: float | None = None, confirm_timeout: float | None = None, **_: Any,
+        self,
+        message: dict[str, Any],
+        exchange: str = "",
+        routing_key: str = "",
+        mandatory: bool = False,
+        timeout: float | None = None,
+        confirm_timeout: float | None = None,
+        **_: Any,
     ) -> None:
         """Returns when a majority of each queue's replicas has the message on disk."""
         publisher, limit = self._open.publisher, confirm_timeout or timeout or self._timeout

@@ -28,8 +28,13 @@ class Consumer:
     """Passes the messages of one queue to a callback, within the channel's prefetch count."""
 
     def __init__(
-        self, deliveries: Deliveries, tag: str, supply: LocalQueue | Prefetcher,
-        callback: Callable[[Any], object], *, no_ack: bool,
+        self,
+        deliveries: Deliveries,
+        tag: str,
+        supply: LocalQueue | Prefetcher,
+        callback: Callable[[Any], object],
+        *,
+        no_ack: bool,
     ) -> None:
         self._deliveries: Final = deliveries
         self._callback: Final = callback

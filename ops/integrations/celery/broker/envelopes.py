@@ -21,8 +21,17 @@ REVOKE_SECONDS: Final = 60.0
 ends the caller's wait."""
 
 _PROPERTIES: Final = (
-    "app_id", "cluster_id", "correlation_id", "delivery_mode", "expiration", "message_id", "priority",
-    "reply_to", "timestamp", "type", "user_id",
+    "app_id",
+    "cluster_id",
+    "correlation_id",
+    "delivery_mode",
+    "expiration",
+    "message_id",
+    "priority",
+    "reply_to",
+    "timestamp",
+    "type",
+    "user_id",
 )
 """AMQP's properties. Celery also passes a task's other options as properties, and they need not be JSON."""
 _TTL_MIN: Final = 0.001
@@ -76,10 +85,15 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
     body, headers, given = message["body"], message["headers"], message["properties"]
     body = body.encode() if isinstance(body, str) else bytes(body or b"")
     properties = {name: given[name] for name in _PROPERTIES if given.get(name) is not None}
-    head = dumps({
-        "exchange": exchange, "content_type": message["content_type"],
-        "content_encoding": message["content_encoding"], "headers": headers, "properties": properties,
-    })
+    head = dumps(
+        {
+            "exchange": exchange,
+            "content_type": message["content_type"],
+            "content_encoding": message["content_encoding"],
+            "headers": headers,
+            "properties": properties,
+        }
+    )
     due_in = max(0.0, _seconds_until(headers.get("eta")) or 0.0)
     delay = min(max(0.0, due_in - eta_lead), SECONDS_MAX)
     ttl = None
@@ -129,8 +143,10 @@ def unseal(value: Any) -> dict[str, Any]:
     try:
         head = loads(value["head"])
         return {
-            "body": value["body"], "content_type": head["content_type"],
-            "content_encoding": head["content_encoding"], "headers": dict(head["headers"]),
+            "body": value["body"],
+            "content_type": head["content_type"],
+            "content_encoding": head["content_encoding"],
+            "headers": dict(head["headers"]),
             "properties": dict(head["properties"]),
             "delivery_info": {"exchange": head["exchange"], "routing_key": value["key"]},
         }

@@ -11,7 +11,12 @@ from typing import Any, Final
 from quorate.ops.integrations.clients import CLIENT_OPTIONS
 
 _OF_KOMBU: Final = (
-    "callback", "connect_retries_timeout", "errback", "interval_max", "interval_start", "interval_step",
+    "callback",
+    "connect_retries_timeout",
+    "errback",
+    "interval_max",
+    "interval_start",
+    "interval_step",
     "max_retries",
 )
 """kombu itself reads these from the transport's options."""

@@ -88,7 +88,8 @@ class Outcomes:
                 if found is not None and found.value == task.value:  # A new queue uses the same numbers.
                     logger.warning(
                         "a message of %r was acknowledged after its session was lost, and may have been"
-                        " delivered again; raise the transport option 'session_timeout'", queue.name,
+                        " delivered again; raise the transport option 'session_timeout'",
+                        queue.name,
                     )
                     queue.remove(task.id)
                 self._parts.discard(reference_in(task.value), timeout=None)

@@ -58,7 +58,8 @@ class Cluster:
         for number, info in sorted(state.shard_map.nodes.items()):
             address = service_of(state.members[number].labels, service_name(self._namespace))
             yield {
-                "ID": int(number), "name": info.name if database is None else database.name,
+                "ID": int(number),
+                "name": info.name if database is None else database.name,
                 "peerURLs": [f"{scheme}://{info.peer_address}"],
                 "clientURLs": [f"{scheme}://{address}"] if address else [],
             }
@@ -85,9 +86,13 @@ class Cluster:
         driver, leader, size = self._view.driver, self._view.leader(), self.stored_bytes()
         applied = 0 if driver is None else int(driver.applying.applied)
         return {
-            "version": VERSION, "dbSize": size, "dbSizeInUse": size, "leader": int(leader),
+            "version": VERSION,
+            "dbSize": size,
+            "dbSizeInUse": size,
+            "leader": int(leader),
             "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
-            "raftAppliedIndex": applied, "raftTerm": self._view.headers.term(),
+            "raftAppliedIndex": applied,
+            "raftTerm": self._view.headers.term(),
             "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
         }
 

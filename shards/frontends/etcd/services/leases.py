@@ -67,7 +67,10 @@ async def time_to_live(space: KeySpace, request: Message) -> Fields:
         return {"header": space.header(state.revision), "ID": lease, "TTL": -1}
     granted_s, left_s = (int.from_bytes(answer.result[at : at + 8], "big", signed=True) for at in (0, 8))
     found: Fields = {
-        "header": space.header(state.revision), "ID": lease, "TTL": left_s, "grantedTTL": granted_s,
+        "header": space.header(state.revision),
+        "ID": lease,
+        "TTL": left_s,
+        "grantedTTL": granted_s,
     }
     if request.keys:
         found["keys"] = await read_lease_keys(space.query, lease)

@@ -2,7 +2,7 @@
 programs with that package and clients of these services exclude each other.
 
 Each contender puts a key of its own below the name, bound to its lease. Whose key was created
-first has the lock; the others wait until all keys before theirs are gone. """
+first has the lock; the others wait until all keys before theirs are gone."""
 
 from __future__ import annotations
 

@@ -37,8 +37,13 @@ class Probes:
     """The health of one port."""
 
     def __init__(
-        self, view: LocalView, cluster: Cluster, alarms: Alarms, leaders: Leaders,
-        ready: trio.Event, watches: Callable[[], int],
+        self,
+        view: LocalView,
+        cluster: Cluster,
+        alarms: Alarms,
+        leaders: Leaders,
+        ready: trio.Event,
+        watches: Callable[[], int],
     ) -> None:
         """``ready`` is set when the port serves the key space. ``watches`` counts the open ones."""
         self._node: Final = view.headers.member
@@ -87,8 +92,10 @@ class Probes:
         is_corrupt = any(alarm.kind == CORRUPT for alarm in self._alarms.known())
         unready = "" if self._ready.is_set() else "the node does not have the key space yet"
         return {
-            "data_corruption": "alarm activated: CORRUPT" if is_corrupt else "", "serializable_read": unready,
-            "linearizable_read": unready if self._view.leader() else NO_LEADER, "non_learner": "",
+            "data_corruption": "alarm activated: CORRUPT" if is_corrupt else "",
+            "serializable_read": unready,
+            "linearizable_read": unready if self._view.leader() else NO_LEADER,
+            "non_learner": "",
         }
 
     def _metrics(self) -> str:

@@ -34,8 +34,8 @@ class Snapshots:
     async def send(
         self, exchange: Exchange, connect: Callable[[], AbstractAsyncContextManager[Client]]
     ) -> None:
-        """Sends one. ``connect`` opens a client with the caller's rights, so the audit log has each backup.
-        """
+        """Sends one. ``connect`` opens a client with the caller's rights, so the audit log has each
+        backup."""
         if self._stream is None:
             raise elsewhere("a snapshot", "snapshot save")
         if self._under_way >= SNAPSHOTS_MAX:

@@ -76,9 +76,17 @@ def _methods() -> Iterator[tuple[str, _Method]]:
 
 _METHODS: Final[Mapping[str, _Method]] = dict(_methods())
 _STATUSES: Final = {
-    Status.CANCELLED: 408, Status.INVALID_ARGUMENT: 400, Status.DEADLINE_EXCEEDED: 504, Status.NOT_FOUND: 404,
-    Status.PERMISSION_DENIED: 403, Status.RESOURCE_EXHAUSTED: 429, Status.FAILED_PRECONDITION: 400,
-    Status.OUT_OF_RANGE: 400, Status.UNIMPLEMENTED: 501, Status.UNAVAILABLE: 503, Status.UNAUTHENTICATED: 401,
+    Status.CANCELLED: 408,
+    Status.INVALID_ARGUMENT: 400,
+    Status.DEADLINE_EXCEEDED: 504,
+    Status.NOT_FOUND: 404,
+    Status.PERMISSION_DENIED: 403,
+    Status.RESOURCE_EXHAUSTED: 429,
+    Status.FAILED_PRECONDITION: 400,
+    Status.OUT_OF_RANGE: 400,
+    Status.UNIMPLEMENTED: 501,
+    Status.UNAVAILABLE: 503,
+    Status.UNAUTHENTICATED: 401,
 }
 """HTTP's status for each of gRPC's. For others it is 500."""
 _BATCH_BYTES: Final = 32 * 1024
@@ -232,7 +240,9 @@ def _fail(request: PlainRequest, failure: Failure) -> None:
     """Tells the error that ends a stream, as etcd's gateway does."""
     status = _STATUSES.get(failure.code, 500)
     told = {
-        "grpc_code": failure.code, "http_code": status, "message": failure.text,
+        "grpc_code": failure.code,
+        "http_code": status,
+        "message": failure.text,
         "http_status": HTTPStatus(status).phrase,
     }
     request.tell([_json({"error": told})], status)

@@ -101,8 +101,13 @@ class Cursor:
             batch.size += size
 
     async def _sort_removed(
-        self, revision: Revision, removed: EtcdRange, earlier: EarlierSteps, space: KeySpace,
-        batches: dict[Span, Batch], load: Load,
+        self,
+        revision: Revision,
+        removed: EtcdRange,
+        earlier: EarlierSteps,
+        space: KeySpace,
+        batches: dict[Span, Batch],
+        load: Load,
     ) -> None:
         """The same for the entries of a removed range. It reads only what the followers need of them."""
         number, put = removed.revision + 1, earlier.remove(removed)
@@ -113,7 +118,8 @@ class Cursor:
         flags = 0 if any(follower.wants_previous for follower in concerned) else EtcdFlag.KEYS_ONLY
         asked = removed._replace(
             key=max(removed.key, min(follower.start for follower in concerned)[: len(BEHIND_ALL)]),
-            range_end=end[: len(BEHIND_ALL)], flags=EtcdFlag.UNCOUNTED | flags,
+            range_end=end[: len(BEHIND_ALL)],
+            flags=EtcdFlag.UNCOUNTED | flags,
         )
         try:
             found = await space.range(asked, is_kept=True)

@@ -36,8 +36,13 @@ class Source:
     """The events of the key space of one namespace."""
 
     def __init__(
-        self, view: LocalView, address: str, namespace: str, connect: Callable[[], ByteLink],
-        gate: Gate, soon: Soon,
+        self,
+        view: LocalView,
+        address: str,
+        namespace: str,
+        connect: Callable[[], ByteLink],
+        gate: Gate,
+        soon: Soon,
     ) -> None:
         """``connect`` opens a connection to this node, which has ``address``, with the node's own rights."""
         self._view: Final = view

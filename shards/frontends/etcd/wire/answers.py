@@ -24,7 +24,9 @@ SLICE_ENTRIES: Final = 2000
 SLICE_BYTES: Final = 2 << 20
 """A slice ends at the first of these limits."""
 _SORTED_BY: Final = {
-    1: attrgetter("version"), 2: attrgetter("create_revision"), 3: attrgetter("mod_revision"),
+    1: attrgetter("version"),
+    2: attrgetter("create_revision"),
+    3: attrgetter("mod_revision"),
     4: attrgetter("value"),
 }
 # The tags of fields, which hold bytes or a number.

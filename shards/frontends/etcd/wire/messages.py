@@ -119,8 +119,12 @@ ENUMERATIONS: Final = {
 }
 """The names of numbers, from 0."""
 _SCALARS: Final = {
-    "int": "TYPE_INT64", "uint": "TYPE_UINT64", "uint32": "TYPE_UINT32", "bool": "TYPE_BOOL",
-    "bytes": "TYPE_BYTES", "text": "TYPE_STRING",
+    "int": "TYPE_INT64",
+    "uint": "TYPE_UINT64",
+    "uint32": "TYPE_UINT32",
+    "bool": "TYPE_BOOL",
+    "bytes": "TYPE_BYTES",
+    "text": "TYPE_STRING",
 }
 _ENCODED: Final = ("ResponseHeader", "KeyValue", "Event", "LeaseStatus")
 """Messages that :func:`encode` takes as bytes: each is encoded once, for many answers."""

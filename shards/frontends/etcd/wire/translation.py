@@ -28,7 +28,9 @@ DESCENDING: Final = 2
 _BY_KEY: Final = 0
 _FILTERS: Final = ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision")
 _COMPARED: Final = {
-    EtcdTarget.VERSION: "version", EtcdTarget.CREATE: "create_revision", EtcdTarget.MOD: "mod_revision",
+    EtcdTarget.VERSION: "version",
+    EtcdTarget.CREATE: "create_revision",
+    EtcdTarget.MOD: "mod_revision",
     EtcdTarget.LEASE: "lease",
 }
 
@@ -106,9 +108,15 @@ def range_of(request: Message) -> EtcdRange:
         is_filtered = any(getattr(request, name) for name in _FILTERS)
         limit = 0 if request.sort_order or is_filtered else limit and limit + 1
     return EtcdRange(
-        request.key, request.range_end, _number(request.revision), limit, flags,
-        _number(request.min_mod_revision), _number(request.max_mod_revision),
-        _number(request.min_create_revision), _number(request.max_create_revision),
+        request.key,
+        request.range_end,
+        _number(request.revision),
+        limit,
+        flags,
+        _number(request.min_mod_revision),
+        _number(request.max_mod_revision),
+        _number(request.min_create_revision),
+        _number(request.max_create_revision),
     )
 
 
@@ -140,9 +148,7 @@ def check_of(request: Message) -> EtcdCheck:
     if not _is_named("CompareTarget", target) or not _is_named("CompareResult", request.result):
         raise refusal(f"etcdserver: no compare has the target {target} and the result {request.result}")
     number = getattr(request, _COMPARED[target]) if target in _COMPARED else 0
-    return EtcdCheck(
-        request.key, target, request.result, number, request.value, request.range_end
-    )
+    return EtcdCheck(request.key, target, request.result, number, request.value, request.range_end)
 
 
 def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -> int:
@@ -188,7 +194,8 @@ def transaction_of(request: Message, oldest: int = 0) -> EtcdTransaction:
     :func:`is_compacted` asks for the highest revision, so that the cluster refuses the whole transaction if
     that step is to run. Raises Failure."""
     return EtcdTransaction(
-        tuple(map(check_of, request.compare)), tuple([_step_of(one, oldest) for one in request.success]),
+        tuple(map(check_of, request.compare)),
+        tuple([_step_of(one, oldest) for one in request.success]),
         tuple([_step_of(one, oldest) for one in request.failure]),
     )
 

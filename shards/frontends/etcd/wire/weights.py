@@ -1,5 +1,4 @@
-"""Estimates a request's cost before it is decoded: the number of its parts, and the size of its answer.
-"""
+"""Estimates a request's cost before it is decoded: the number of its parts, and the size of its answer."""
 
 from __future__ import annotations
 

@@ -178,9 +178,32 @@ class Call:
     """A request under way."""
 
     __slots__ = (
-        "cancel", "credit", "drained", "failure", "has_begun", "has_ended", "held", "is_answered",
-        "is_over", "is_socket", "large_bytes", "leave", "missing", "offset", "partial", "path", "read",
-        "received", "request", "status", "stream", "take", "trailers", "unsent", "unsent_bytes", "used",
+        "cancel",
+        "credit",
+        "drained",
+        "failure",
+        "has_begun",
+        "has_ended",
+        "held",
+        "is_answered",
+        "is_over",
+        "is_socket",
+        "large_bytes",
+        "leave",
+        "missing",
+        "offset",
+        "partial",
+        "path",
+        "read",
+        "received",
+        "request",
+        "status",
+        "stream",
+        "take",
+        "trailers",
+        "unsent",
+        "unsent_bytes",
+        "used",
     )
 
     def __init__(self, stream: int, request: Request) -> None:
@@ -688,8 +711,12 @@ class Http2Connection:
             else:
                 self._drop(call, ENHANCE_YOUR_CALM, events)
         elif (
-            call.partial is None and size >= PREFIX_BYTES and not payload[0] and call.request.body_bytes < 0
-            and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES and call.request.is_grpc
+            call.partial is None
+            and size >= PREFIX_BYTES
+            and not payload[0]
+            and call.request.body_bytes < 0
+            and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES
+            and call.request.is_grpc
         ):
             events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Mostly, a frame has one message.
         else:
@@ -922,8 +949,13 @@ class Http2Connection:
             self.postponed.append(call)
             return
         if (
-            call.has_begun or call.is_over or not call.has_ended or not self._encoder.is_ready
-            or size > FRAME_BYTES_MAX or size > self._window or size > self._stream_window - call.used
+            call.has_begun
+            or call.is_over
+            or not call.has_ended
+            or not self._encoder.is_ready
+            or size > FRAME_BYTES_MAX
+            or size > self._window
+            or size > self._stream_window - call.used
             or self._ready >= READY_BYTES
         ):
             self.send(call, message)
@@ -934,11 +966,20 @@ class Http2Connection:
         self._ready += size
         self._is_useful = True
         stream = call.stream.to_bytes(4, "big")
-        self._out.append(b"".join((
-            _BEGIN_HEAD, stream, BEGIN,
-            _FRAME_PREFIX.pack(size >> 8, size & 0xFF, DATA, 0, call.stream, 0, size - PREFIX_BYTES), message,
-            _SUCCESS_HEAD, stream, SUCCESS,
-        )))
+        self._out.append(
+            b"".join(
+                (
+                    _BEGIN_HEAD,
+                    stream,
+                    BEGIN,
+                    _FRAME_PREFIX.pack(size >> 8, size & 0xFF, DATA, 0, call.stream, 0, size - PREFIX_BYTES),
+                    message,
+                    _SUCCESS_HEAD,
+                    stream,
+                    SUCCESS,
+                )
+            )
+        )
 
     def send(self, call: Call, message: bytes) -> None:
         """Sends one of several messages, as soon as the client's windows allow."""

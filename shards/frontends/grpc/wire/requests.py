@@ -10,9 +10,9 @@ from quorate.shards.frontends.grpc.wire.headers import Field
 
 _PSEUDO: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b":authority": 8}
 _NEEDED: Final = 7
-_OF_CONNECTIONS: Final = frozenset({
-    b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade",
-})
+_OF_CONNECTIONS: Final = frozenset(
+    {b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade"}
+)
 """Headers of HTTP/1, which HTTP/2 forbids."""
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
@@ -29,7 +29,14 @@ class Request:
     """The headers of a request. Calls with equal headers share it."""
 
     __slots__ = (
-        "body_bytes", "encoding", "headers", "is_grpc", "method", "needs_leader", "path", "timeout_s",
+        "body_bytes",
+        "encoding",
+        "headers",
+        "is_grpc",
+        "method",
+        "needs_leader",
+        "path",
+        "timeout_s",
         "token",
     )
 

@@ -150,9 +150,13 @@ class Console:
         peers = engine.forwarding.connected_peers
         nodes: list[Node] = [
             {
-                "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
+                "node": info.id,
+                "name": info.name,
+                "client": info.client_address,
+                "peer": info.peer_address,
                 "connected": info.id == engine.node or info.id in peers,
-            } for info in infos
+            }
+            for info in infos
         ]
         connected = [node["node"] for node in nodes if node["connected"]]
         limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)

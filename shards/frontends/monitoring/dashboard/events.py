@@ -8,14 +8,26 @@ from typing import Any, Final
 FEED_MAX: Final = 300
 TOGETHER_S: Final = 3.0
 """Nodes that lose a peer within this time tell of the same event."""
-_OF_CLUSTER: Final = frozenset((
-    "joined", "state", "removed", "move", "moved", "groups added", "groups removed", "level", "paused",
-    "resumed",
-))
+_OF_CLUSTER: Final = frozenset(
+    (
+        "joined",
+        "state",
+        "removed",
+        "move",
+        "moved",
+        "groups added",
+        "groups removed",
+        "level",
+        "paused",
+        "resumed",
+    )
+)
 """All nodes note these, so only this one's are shown."""
 _ABOUT_PEERS: Final = frozenset(("connected", "disconnected"))
 _STATES: Final = {
-    "active": "is an active member", "spare": "is a spare", "leaving": "is being removed",
+    "active": "is an active member",
+    "spare": "is a spare",
+    "leaving": "is being removed",
     "lost": "was declared lost; its replicas are replaced",
 }
 
@@ -32,7 +44,12 @@ class Feed:
         """By kind and peer: number and time of the last event about it, and the nodes that reported it."""
 
     def add(
-        self, now_s: float, node: str, events: Sequence[Mapping[str, Any]], names: Mapping[int, str], *,
+        self,
+        now_s: float,
+        node: str,
+        events: Sequence[Mapping[str, Any]],
+        names: Mapping[int, str],
+        *,
         is_own: bool,
     ) -> None:
         """Adds the newest events of a node. ``names``: those of all nodes, by id."""

@@ -48,13 +48,18 @@ _SLOW_PARTS: Final = {
 }
 """By the :func:`longest_part` of slow calls: the diagnosis, and how to find the cause."""
 _SLOW_COMMITS: Final = (
-    "The commits of {} to the database are slow", "`quorate check perf --database URL` measures the database."
+    "The commits of {} to the database are slow",
+    "`quorate check perf --database URL` measures the database.",
 )
 _SLOW_PARTS_ON_DATABASE: Final = {
-    **_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS, "wait_ms": _BUSY,
+    **_SLOW_PARTS,
+    "sync_ms": _SLOW_COMMITS,
+    "replication_ms": _SLOW_COMMITS,
+    "wait_ms": _BUSY,
 }
 _BROKEN: Final = {
-    Rule.HOSTS: "two voters are on one host", Rule.COPIES: "there are fewer copies than there could be",
+    Rule.HOSTS: "two voters are on one host",
+    Rule.COPIES: "there are fewer copies than there could be",
     Rule.ZONES: "the voters are in fewer zones than they could be",
 }
 _ROUND_TRIPS: Final = ("replication_ms", "wait_ms")
@@ -139,9 +144,17 @@ def older_nodes(levels: Mapping[int, int | None]) -> set[int]:
 
 
 def reasons(
-    own: str, nodes: Sequence[NodeRow], *, groups: Sequence[GroupLoad] = (), leaderless: Sequence[int] = (),
-    cluster: Cluster | None = None, circles: int = 0, settings: Settings | None = None,
-    slow: Iterable[Mapping[str, Any]] = (), database: Database | None = None, copies: Copies | None = None,
+    own: str,
+    nodes: Sequence[NodeRow],
+    *,
+    groups: Sequence[GroupLoad] = (),
+    leaderless: Sequence[int] = (),
+    cluster: Cluster | None = None,
+    circles: int = 0,
+    settings: Settings | None = None,
+    slow: Iterable[Mapping[str, Any]] = (),
+    database: Database | None = None,
+    copies: Copies | None = None,
 ) -> list[Reason]:
     """All reasons, the worst first. ``own`` names the node that answers. ``cluster`` is None if the leader of
     group 0 does not answer. ``circles`` counts suspected deadlocks, and ``slow`` has the slow calls of the
@@ -154,10 +167,14 @@ def reasons(
     found += _about_behind(nodes, copies.behind)
     if circles:
         subject = "Sessions are waiting" if circles == 1 else f"{circles} sets of sessions are waiting"
-        found.append(Reason(
-            "info", f"{subject} for each other, and nothing has changed for {LASTING_S:.0f} s.",
-            "This is a deadlock if a task in each of them holds one lock and waits for the next.", "waiting",
-        ))
+        found.append(
+            Reason(
+                "info",
+                f"{subject} for each other, and nothing has changed for {LASTING_S:.0f} s.",
+                "This is a deadlock if a task in each of them holds one lock and waits for the next.",
+                "waiting",
+            )
+        )
     if cluster is not None:
         found += _about_changes(cluster, database is not None)
         if database is None:
@@ -186,18 +203,26 @@ def _about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]])
     """Nodes that do not catch up, unless they say why, or a cut link does."""
     return [
         Reason(
-            "warning", f"{node['name']} is not catching up: {_groups(behind[node['name']]).lower()}.",
-            "Check its disk, and that its network passes large packets. Stop no other node.", "groups",
-        ) for node in nodes if node["name"] in behind and not node["problems"] and not node["missed_by"]
+            "warning",
+            f"{node['name']} is not catching up: {_groups(behind[node['name']]).lower()}.",
+            "Check its disk, and that its network passes large packets. Stop no other node.",
+            "groups",
+        )
+        for node in nodes
+        if node["name"] in behind and not node["problems"] and not node["missed_by"]
     ]
 
 
 def _about_rules(misplaced: Mapping[str, Sequence[int]]) -> list[Reason]:
     return [
         Reason(
-            "warning", f"{_groups(misplaced[rule])}: {text}.",
-            "The balancer repairs this, unless it is paused or a node is down.", "groups",
-        ) for rule, text in _BROKEN.items() if misplaced.get(rule)
+            "warning",
+            f"{_groups(misplaced[rule])}: {text}.",
+            "The balancer repairs this, unless it is paused or a node is down.",
+            "groups",
+        )
+        for rule, text in _BROKEN.items()
+        if misplaced.get(rule)
     ]
 
 
@@ -206,18 +231,24 @@ def _about_database(database: Database) -> list[Reason]:
     if database["lost_writes"]:
         found.append(Reason("bad", "The database has lost writes.", _sentence(database["lost_writes"])))
     if database["problem"]:
-        found.append(Reason(
-            "bad", f"{database['name']} cannot use the database, so calls wait.",
-            _sentence(database["problem"]),
-        ))
+        found.append(
+            Reason(
+                "bad",
+                f"{database['name']} cannot use the database, so calls wait.",
+                _sentence(database["problem"]),
+            )
+        )
     size, bound = database["journal_bytes"], database["journal_bound_bytes"]
     # Space that a long dump has once needed stays in the files, and is used again.
     if size is not None and bound is not None and size > 2 * bound and database["journal_grows"]:
-        found.append(Reason(
-            "warning", f"The journal takes {size >> 20:,} MiB, over twice its bound of {bound >> 20:,} MiB.",
-            "A dump or a transaction may hold up vacuum. See docs/runbook.md#quoratejournaltoolarge.",
-            "nodes",
-        ))
+        found.append(
+            Reason(
+                "warning",
+                f"The journal takes {size >> 20:,} MiB, over twice its bound of {bound >> 20:,} MiB.",
+                "A dump or a transaction may hold up vacuum. See docs/runbook.md#quoratejournaltoolarge.",
+                "nodes",
+            )
+        )
     return found
 
 
@@ -226,36 +257,55 @@ def _about_processes(database: Database) -> list[Reason]:
     if not database["standbys"]:
         is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
         until = "one has caught up" if is_coming else "a process starts. Start another on the same database"
-        found.append(Reason(
-            "warning", "No standby could take over at once.",
-            f"If {database['name']} stops, all calls wait until {until}.", "nodes",
-        ))
+        found.append(
+            Reason(
+                "warning",
+                "No standby could take over at once.",
+                f"If {database['name']} stops, all calls wait until {until}.",
+                "nodes",
+            )
+        )
     for one in processes:
         if one["state"] == "silent":
-            found.append(Reason(
-                "warning", f"{one['name']} has not reported for {one['silent_s']:.0f} s.",
-                "It has stopped, or cannot reach the database: see its log. It stays listed for a minute.",
-                "nodes",
-            ))
+            found.append(
+                Reason(
+                    "warning",
+                    f"{one['name']} has not reported for {one['silent_s']:.0f} s.",
+                    "It has stopped, or cannot reach the database: see its log. It stays listed for "
+                    "a minute.",
+                    "nodes",
+                )
+            )
         elif one["state"] == "lagging":
-            found.append(Reason(
-                "warning", f"{one['name']} is {one['lag_s']:.0f} s behind the journal.",
-                "It must catch up before it can take over. Check its CPU, its disk and its network.", "nodes",
-            ))
+            found.append(
+                Reason(
+                    "warning",
+                    f"{one['name']} is {one['lag_s']:.0f} s behind the journal.",
+                    "It must catch up before it can take over. Check its CPU, its disk and its network.",
+                    "nodes",
+                )
+            )
         elif one["state"] == "unfit":
-            found.append(Reason(
-                "warning", f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
-                "If that machine is in use, a takeover ends the process. Start it with --machine.", "nodes",
-            ))
+            found.append(
+                Reason(
+                    "warning",
+                    f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
+                    "If that machine is in use, a takeover ends the process. Start it with --machine.",
+                    "nodes",
+                )
+            )
         elif one["state"] == "loading":
             found.append(Reason("info", f"{one['name']} is still loading its cache.", "", "nodes"))
     older = [processes[at]["name"] for at in sorted(older_nodes(process_levels(database)))]
     if older:
-        found.append(Reason(
-            "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
-            "Upgrade the standbys first, then the active process. Then run `quorate cluster upgrade`.",
-            "nodes",
-        ))
+        found.append(
+            Reason(
+                "info",
+                f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+                "Upgrade the standbys first, then the active process. Then run `quorate cluster upgrade`.",
+                "nodes",
+            )
+        )
     return found
 
 
@@ -267,7 +317,8 @@ def _is_reached(node: NodeRow, own: str) -> bool:
 def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     running = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
     causes = {
-        (node["name"], peer): _cause(why, nodes) for node in nodes
+        (node["name"], peer): _cause(why, nodes)
+        for node in nodes
         for peer, why in node["unreachable"].items()
     }
     missed = [(name, node["name"]) for node in nodes for name in node["missed_by"]]
@@ -276,10 +327,15 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         # A node that has taken a lost node's name has dialled that name while it replayed the log.
         if one != other and {one, other} <= running:
             advice = "Repair the network between them, and stop no node until then."
-            found.setdefault(frozenset(map(host_of_node, (one, other))), Reason(  # Both may tell.
-                "warning", f"{one} and {other} {CUT}",
-                f"{causes.get((one, other), '')} {advice}".lstrip(), "nodes",
-            ))
+            found.setdefault(
+                frozenset(map(host_of_node, (one, other))),
+                Reason(  # Both may tell.
+                    "warning",
+                    f"{one} and {other} {CUT}",
+                    f"{causes.get((one, other), '')} {advice}".lstrip(),
+                    "nodes",
+                ),
+            )
     return list(found.values())
 
 
@@ -291,10 +347,14 @@ def _about_away(
     hosts = {host_of_node(node["name"]) for node in voters}
     absent = hosts - {host_of_node(node["name"]) for node in voters if node["up"]}
     if len(hosts) > 2 and 2 * len(absent) >= len(hosts):
-        found.append(Reason(
-            "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
-            "It may be cut off from a healthy majority: check another node too.", "nodes",
-        ))
+        found.append(
+            Reason(
+                "bad",
+                f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
+                "It may be cut off from a healthy majority: check another node too.",
+                "nodes",
+            )
+        )
     # A node that others reach is running. Replacing it would give up a healthy copy.
     away = [node["name"] for node in nodes if node["name"] in away and not _is_reached(node, own)]
     # Only the leader of group 0 tells which nodes are lost. One whose name is taken can never start again.
@@ -314,14 +374,19 @@ def _about_away(
         advice = (
             f"Start {it} with {its} old data, or repair the network. Only if that data is lost for good, see "
             "`quorate recover --help`."
-            if is_stuck else
-            f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have fewer copies. "
+            if is_stuck
+            else f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have "
+            "fewer copies. "
             f"Restart {it}. If {its} data is lost for good: {commands}."
         )
-        found.append(Reason(
-            "warning", f"{_join(named)} {'is' if is_one else 'are'} not responding.",
-            "".join(f"{_cause(why, nodes)} " for why in causes) + advice, "nodes",
-        ))
+        found.append(
+            Reason(
+                "warning",
+                f"{_join(named)} {'is' if is_one else 'are'} not responding.",
+                "".join(f"{_cause(why, nodes)} " for why in causes) + advice,
+                "nodes",
+            )
+        )
     return found
 
 
@@ -329,19 +394,27 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     found = []
     older = _by_host([node["name"] for node in nodes if node["is_older"]], nodes)
     if older:
-        found.append(Reason(
-            "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
-            "When all nodes are upgraded, run `quorate cluster upgrade`.", "nodes",
-        ))
+        found.append(
+            Reason(
+                "info",
+                f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+                "When all nodes are upgraded, run `quorate cluster upgrade`.",
+                "nodes",
+            )
+        )
     found += _about_links(own, nodes)
     for node in nodes:
         host = host_of_node(node["name"])
         for name, problem in node["problems"]:
             if name == "disk":
-                found.append(Reason(
-                    "warning", f"The disk of {host} is full.",
-                    "The node rejects new data until space is freed; reads still work.", "nodes",
-                ))
+                found.append(
+                    Reason(
+                        "warning",
+                        f"The disk of {host} is full.",
+                        "The node rejects new data until space is freed; reads still work.",
+                        "nodes",
+                    )
+                )
             elif name != "groups":  # Those are listed with the groups.
                 found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
         for warning in node["warnings"]:
@@ -350,27 +423,44 @@ def _about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
         is_full = any(name == "disk" for name, _ in node["problems"])
         if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
             share = 100 * disk["free_bytes"] / disk["size_bytes"]
-            found.append(Reason(
-                "warning", f"The disk of {host} has only {share:.0f} % free.",
-                "A node whose disk is full rejects new data.", "nodes",
-            ))
+            found.append(
+                Reason(
+                    "warning",
+                    f"The disk of {host} has only {share:.0f} % free.",
+                    "A node whose disk is full rejects new data.",
+                    "nodes",
+                )
+            )
         clients, clients_max = node["connections"], node["connections_max"]
         if clients and clients_max is not None and clients > CONNECTIONS_MAX * clients_max:
-            found.append(Reason(
-                "warning", f"{node['name']} has {clients} of {clients_max} clients.",
-                "At the limit it refuses new ones.", "nodes",
-            ))
+            found.append(
+                Reason(
+                    "warning",
+                    f"{node['name']} has {clients} of {clients_max} clients.",
+                    "At the limit it refuses new ones.",
+                    "nodes",
+                )
+            )
         for alarm in node["alarms"]:
-            found.append(Reason(
-                "bad", f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
-                "Its replicas differ.", "nodes", names_data=True,
-            ))
+            found.append(
+                Reason(
+                    "bad",
+                    f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
+                    "Its replicas differ.",
+                    "nodes",
+                    names_data=True,
+                )
+            )
         for one in node["differing"]:
-            found.append(Reason(
-                "bad", f"The replicas of group {one['group']} differ: {one['differs']}.",
-                "What a client reads may depend on the node. To repair it, see "
-                "docs/operations.md#repair-a-replica.", "groups",
-            ))
+            found.append(
+                Reason(
+                    "bad",
+                    f"The replicas of group {one['group']} differ: {one['differs']}.",
+                    "What a client reads may depend on the node. To repair it, see "
+                    "docs/operations.md#repair-a-replica.",
+                    "groups",
+                )
+            )
     return found
 
 
@@ -378,15 +468,24 @@ def _about_groups(groups: Sequence[GroupLoad], leaderless: Sequence[int]) -> lis
     found = []
     if leaderless:
         one = len(leaderless) == 1
-        found.append(Reason(
-            "bad", f"{_groups(leaderless)} {'has' if one else 'have'} no leader.",
-            f"Calls to {'it' if one else 'them'} are blocked.", "groups",
-        ))
+        found.append(
+            Reason(
+                "bad",
+                f"{_groups(leaderless)} {'has' if one else 'have'} no leader.",
+                f"Calls to {'it' if one else 'them'} are blocked.",
+                "groups",
+            )
+        )
     lagging = [group["group"] for group in groups if group["behind"] > LAG_MAX]
     if lagging:
-        found.append(Reason(
-            "warning", f"{_groups(lagging)}: a replica is more than {LAG_MAX:,} entries behind.", "", "groups"
-        ))
+        found.append(
+            Reason(
+                "warning",
+                f"{_groups(lagging)}: a replica is more than {LAG_MAX:,} entries behind.",
+                "",
+                "groups",
+            )
+        )
     return found
 
 
@@ -402,10 +501,14 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     zone = cluster.get("leader_zone")
     if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):
-        found.append(Reason(
-            "info", f"No node is in the zone {zone}, which is preferred for leaders.",
-            "`quorate cluster leader-zone` chooses another, or none.", "nodes",
-        ))
+        found.append(
+            Reason(
+                "info",
+                f"No node is in the zone {zone}, which is preferred for leaders.",
+                "`quorate cluster leader-zone` chooses another, or none.",
+                "nodes",
+            )
+        )
     leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
     for name in _by_host(leaving, cluster["nodes"]):
         found.append(Reason("info", f"{name} is being removed.", "", "nodes"))
@@ -418,10 +521,14 @@ def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
     without = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
     if len(without) in (0, len(hosts)):
         return []
-    return [Reason(
-        "info", f"{_join(without)} {'has' if len(without) == 1 else 'have'} no zone, but other nodes do.",
-        f"Groups may not survive the loss of a zone. Restart each with `--label {ZONE}=NAME`.", "nodes",
-    )]
+    return [
+        Reason(
+            "info",
+            f"{_join(without)} {'has' if len(without) == 1 else 'have'} no zone, but other nodes do.",
+            f"Groups may not survive the loss of a zone. Restart each with `--label {ZONE}=NAME`.",
+            "nodes",
+        )
+    ]
 
 
 def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
@@ -429,11 +536,15 @@ def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     if leaderless:  # Groups without a majority cannot replace replicas.
         return [
             Reason(
-                "warning", f"{node['name']} is marked as lost, but still has replicas.",
+                "warning",
+                f"{node['name']} is marked as lost, but still has replicas.",
                 "Keep its old directory. If a group has no leader while all other nodes run, see `quorate "
-                "recover --help`." if _has_lost_its_name(node) else
-                "If a group has no leader, restart the node with its old directory.", "nodes",
-            ) for node in cluster["nodes"]
+                "recover --help`."
+                if _has_lost_its_name(node)
+                else "If a group has no leader, restart the node with its old directory.",
+                "nodes",
+            )
+            for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
         ]
     active = {host_of_node(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
@@ -443,18 +554,25 @@ def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     free = dict.fromkeys(host_of_node(node["name"]) for node in lost if not _has_lost_its_name(node))
     found = [
         Reason(
-            "warning", f"{name} is lost, and no node has taken its place.",
+            "warning",
+            f"{name} is lost, and no node has taken its place.",
             "Groups with replicas on this node have fewer copies. "
-            f"`quorate member replace {name}` prints the command that starts a new one.", "nodes",
-        ) for name in free if any(node["name"] == name for node in lost)
+            f"`quorate member replace {name}` prints the command that starts a new one.",
+            "nodes",
+        )
+        for name in free
+        if any(node["name"] == name for node in lost)
     ]
     # A cluster that never had more nodes is as it was wanted.
     if not found and (lost or cluster.get("nodes_left")):
-        found.append(Reason(
-            "warning" if lost or len(active) == 1 else "info",
-            f"Each group has only {len(active)} of {cluster['replicas']} copies.",
-            "`quorate member add` prints the command that starts another node.", "nodes",
-        ))
+        found.append(
+            Reason(
+                "warning" if lost or len(active) == 1 else "info",
+                f"Each group has only {len(active)} of {cluster['replicas']} copies.",
+                "`quorate member add` prints the command that starts another node.",
+                "nodes",
+            )
+        )
     return found
 
 
@@ -466,26 +584,38 @@ def _has_lost_its_name(node: NodeRow | ClusterMember) -> bool:
 def _about_settings(settings: Settings, members: str) -> list[Reason]:
     found = []
     if settings.get("unused_level") is not None:
-        found.append(Reason(
-            "info", f"All {members} run the new release, but the cluster does not use its features yet.",
-            f"`quorate cluster upgrade` switches them on. After that, {members} cannot be downgraded.",
-        ))
+        found.append(
+            Reason(
+                "info",
+                f"All {members} run the new release, but the cluster does not use its features yet.",
+                f"`quorate cluster upgrade` switches them on. After that, {members} cannot be downgraded.",
+            )
+        )
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
         saved = backup["saved"]
         why = backup["error"].removeprefix("quorate: ")
         what = "is overdue" if backup["ended"] is None else "failed"
-        found.append(Reason(
-            "warning", f"The last backup {what} on {backup['node']}: {why}.",
-            "No backup is known to have succeeded." if saved is None else
-            f"The last successful backup was at {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
-        ))
+        found.append(
+            Reason(
+                "warning",
+                f"The last backup {what} on {backup['node']}: {why}.",
+                "No backup is known to have succeeded."
+                if saved is None
+                else "The last successful backup was at "
+                f"{time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
+            )
+        )
     for namespace, kinds in settings.get("full", {}).items():
         name = f"The namespace {namespace!r}" if namespace else "The default namespace"
-        found.append(Reason(
-            "warning", f"{name} has reached its quota of {' and '.join(kinds).replace('_', ' ')}.",
-            "Calls that would exceed it are rejected. See `quorate quota ls` for details.", names_data=True,
-        ))
+        found.append(
+            Reason(
+                "warning",
+                f"{name} has reached its quota of {' and '.join(kinds).replace('_', ' ')}.",
+                "Calls that would exceed it are rejected. See `quorate quota ls` for details.",
+                names_data=True,
+            )
+        )
     return found
 
 
@@ -506,10 +636,14 @@ def _about_slow(
     for node, causes in found.items():
         if len(seconds[node]) >= SLOW_SECONDS_MIN:
             (text, more), _ = causes.most_common(1)[0]
-            reasons.append(Reason(
-                "warning", f"{text.format(node)}: {causes.total():,} slow calls in the last minute.",
-                more, "slow",
-            ))
+            reasons.append(
+                Reason(
+                    "warning",
+                    f"{text.format(node)}: {causes.total():,} slow calls in the last minute.",
+                    more,
+                    "slow",
+                )
+            )
     return reasons
 
 

@@ -54,10 +54,13 @@ class Load:
         """By second: calls, their median and 99th percentile in milliseconds, and refusals."""
         return {
             second: [
-                round(sum(one.calls), 1), quantile(one.calls, 0.5), quantile(one.calls, 0.99),
+                round(sum(one.calls), 1),
+                quantile(one.calls, 0.5),
+                quantile(one.calls, 0.99),
                 round(one.refused, 1),
             ]
-            for second, one in sorted(self._seconds.items()) if second <= now_s - LATE_S
+            for second, one in sorted(self._seconds.items())
+            if second <= now_s - LATE_S
         }
 
 

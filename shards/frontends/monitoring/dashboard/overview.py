@@ -94,7 +94,8 @@ class Overview:
         self._answers.update((node, (now_s, answer)) for node, answer in new.items())
         # A node may be too busy to answer at once.
         answers = {
-            node: answer for node, (at_s, answer) in self._answers.items()
+            node: answer
+            for node, (at_s, answer) in self._answers.items()
             if node in connected and now_s - at_s < PATIENCE_S
         }
         statuses = {node: answer["status"] for node, answer in answers.items()}
@@ -121,21 +122,24 @@ class Overview:
         if database is not None:
             levels = process_levels(database)
         waiting = {group: calls for answer in answers.values() for group, calls in answer["waiting"]}
-        groups = {
-            row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
-        }
+        groups = {row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]}
         self.led = _led(statuses, connected, replicas)
         leaderless = [group for group, is_led in self.led.items() if not is_led]
         misplaced = _misplaced(statuses)
         self.progress.take(now_s, {node: answer["status"] for node, answer in new.items()})
         stuck = self.progress.stuck(now_s, None if cluster is None else cluster.get("election_s"))
-        self.incomplete = sorted({
-            *_incomplete(statuses, replicas, links), *_at_risk(answers, replicas, misplaced), *leaderless,
-            *(group for its in stuck.values() for group in its),
-        })
+        self.incomplete = sorted(
+            {
+                *_incomplete(statuses, replicas, links),
+                *_at_risk(answers, replicas, misplaced),
+                *leaderless,
+                *(group for its in stuck.values() for group in its),
+            }
+        )
         is_stuck = any(
             cluster is None or 2 * sum(node in connected for node in replicas[group]) <= len(replicas[group])
-            for group in leaderless if cluster is None or group in replicas
+            for group in leaderless
+            if cluster is None or group in replicas
         )
         behind = {names[node]: its for node, its in stuck.items()}
         settings = _settings(answers.values())
@@ -143,23 +147,35 @@ class Overview:
         slow = [call for call in self._slow.values() if now_s - call["at"] < SLOW_S]
         locked = circles(self._lasting.of(now_s, observed.contended))
         self.health = reasons(
-            self._own, shown, groups=page["groups"], leaderless=leaderless, cluster=cluster,
-            circles=len(locked), settings=settings, slow=slow, database=database,
+            self._own,
+            shown,
+            groups=page["groups"],
+            leaderless=leaderless,
+            cluster=cluster,
+            circles=len(locked),
+            settings=settings,
+            slow=slow,
+            database=database,
             copies=Copies(misplaced, self.incomplete, is_stuck, behind),
         )
         self.sections = {
             "own": self._own,
             "cluster": {
-                "id": page["cluster"], "answers": cluster is not None,
+                "id": page["cluster"],
+                "answers": cluster is not None,
                 "level": None if cluster is None else cluster["level"],
                 "paused": cluster is not None and cluster["paused"],
                 "moves": [] if cluster is None else cluster["moves"],
                 "map_version": max((status["map_version"] or 0 for status in statuses.values()), default=0),
             },
             "health": [reason._asdict() for reason in self.health],
-            "nodes": shown, "groups": groups, "load": self._load.shown(now_s),
-            "events": dict(self._feed.shown), "slow": dict(self._slow),
-            "contended": list(observed.contended), "circles": locked,
+            "nodes": shown,
+            "groups": groups,
+            "load": self._load.shown(now_s),
+            "events": dict(self._feed.shown),
+            "slow": dict(self._slow),
+            "contended": list(observed.contended),
+            "circles": locked,
             **({} if database is None else {"database": database}),
         }
         return self.sections
@@ -205,7 +221,8 @@ def _settings(answers: Collection[NodeObservation]) -> Settings:
         return {}
     is_scheduled = any(answer.get("saves_backups") for answer in answers)
     return {
-        "backup": latest["status"].get("backup") if is_scheduled else None, "full": latest.get("full", {})
+        "backup": latest["status"].get("backup") if is_scheduled else None,
+        "full": latest.get("full", {}),
     }
 
 
@@ -214,9 +231,7 @@ def _led(
 ) -> dict[int, bool]:
     """Whether each group has a leader. A node that leads it may be too busy to answer, so the word of its
     followers counts, too. A group of which no node tells has none if all its nodes are down."""
-    found = {
-        group: any(node in connected for node in nodes) for group, nodes in replicas.items()
-    }
+    found = {group: any(node in connected for node in nodes) for group, nodes in replicas.items()}
     seen: dict[int, bool] = {}
     for status in statuses.values():
         for one in status["groups"]:
@@ -228,7 +243,9 @@ def _links(statuses: Statuses) -> dict[tuple[int, int], bool]:
     """For each node that has answered, and each other node: whether the first is connected to the second."""
     return {
         (node, one["node"]): one["connected"]
-        for node, status in statuses.items() for one in status["nodes"] if one["node"] != node
+        for node, status in statuses.items()
+        for one in status["nodes"]
+        if one["node"] != node
     }
 
 
@@ -249,7 +266,8 @@ def _incomplete(
     # A node with very many groups leaves some out.
     partial = {node for node, status in statuses.items() if status.get("groups_left_out")}
     return [
-        group for group, nodes in sorted(replicas.items())
+        group
+        for group, nodes in sorted(replicas.items())
         if any(applied.get((node, group), -1) < needed.get(group, 0) for node in nodes if node not in partial)
         or any(one in nodes and other in nodes for one, other in broken)
     ]
@@ -265,21 +283,26 @@ def _misplaced(statuses: Statuses) -> dict[str, list[int]]:
 
 
 def _at_risk(
-    answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]],
+    answers: Mapping[int, NodeObservation],
+    replicas: Mapping[int, Sequence[int]],
     misplaced: Mapping[str, Sequence[int]],
 ) -> list[int]:
     """The groups that cannot lose a host although their replicas are up to date."""
     unfit = {node for node, answer in answers.items() if is_unfit(answer)}
     return [
-        *misplaced.get(Rule.HOSTS, ()), *misplaced.get(Rule.COPIES, ()),
+        *misplaced.get(Rule.HOSTS, ()),
+        *misplaced.get(Rule.COPIES, ()),
         *(group for answer in answers.values() for group in answer["status"].get("changing", [])),
         *(group for group, nodes in replicas.items() if not unfit.isdisjoint(nodes)),
     ]
 
 
 def _node(
-    row: NodeLoad, answer: NodeObservation | None, member: ClusterMember | None,
-    peers: Sequence[tuple[str, bool]], is_older: bool,
+    row: NodeLoad,
+    answer: NodeObservation | None,
+    member: ClusterMember | None,
+    peers: Sequence[tuple[str, bool]],
+    is_older: bool,
 ) -> NodeRow:
     """``peers``: the name of each other node that has answered, and whether it is connected to this one."""
     told: NodeCondition = {} if answer is None else answer
@@ -287,13 +310,19 @@ def _node(
     return {
         **row,
         "state": "active" if member is None else member["state"],
-        "ready": status is None or status["ready"], "labels": {} if member is None else member["labels"],
-        "problems": told.get("problems", []), "warnings": told.get("warnings", []),
-        "unreachable": told.get("unreachable", {}), "disk": told.get("disk"),
-        "connections": told.get("connections"), "connections_max": told.get("connections_max"),
-        "dashboard": told.get("dashboard"), "release": told.get("release"),
+        "ready": status is None or status["ready"],
+        "labels": {} if member is None else member["labels"],
+        "problems": told.get("problems", []),
+        "warnings": told.get("warnings", []),
+        "unreachable": told.get("unreachable", {}),
+        "disk": told.get("disk"),
+        "connections": told.get("connections"),
+        "connections_max": told.get("connections_max"),
+        "dashboard": told.get("dashboard"),
+        "release": told.get("release"),
         "alarms": [] if status is None else status.get("alarms", []),
-        "differing": [] if status is None else status.get("differing", []), "is_older": is_older,
+        "differing": [] if status is None else status.get("differing", []),
+        "is_older": is_older,
         "reached_by": [name for name, is_up in peers if is_up],
         "missed_by": [name for name, is_up in peers if not is_up],
     }

@@ -28,17 +28,23 @@ POLICY: Final = (
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 )
 HEADERS: Final = {
-    "content-security-policy": POLICY, "x-content-type-options": "nosniff", "x-frame-options": "DENY",
-    "referrer-policy": "no-referrer", "cross-origin-resource-policy": "same-origin",
-    "cross-origin-opener-policy": "same-origin", "cache-control": "no-store",
+    "content-security-policy": POLICY,
+    "x-content-type-options": "nosniff",
+    "x-frame-options": "DENY",
+    "referrer-policy": "no-referrer",
+    "cross-origin-resource-policy": "same-origin",
+    "cross-origin-opener-policy": "same-origin",
+    "cache-control": "no-store",
 }
 QUESTION_S: Final = 8.0
 """Below the time that the port gives to a request."""
 _RETRY_S: Final = 0.25
 """The pause before a refused question is asked again."""
 _TYPES: Final = {
-    "html": "text/html; charset=utf-8", "css": "text/css; charset=utf-8",
-    "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml",
+    "html": "text/html; charset=utf-8",
+    "css": "text/css; charset=utf-8",
+    "js": "text/javascript; charset=utf-8",
+    "svg": "image/svg+xml",
 }
 
 Ask = Callable[[dict[str, Any]], Awaitable[Any]]
@@ -52,21 +58,30 @@ class Pages:
         self._door: Final = door
         questions = Questions(console.client, console.ids)
         self._reads: Final[dict[str, Ask]] = {
-            "primitives": questions.primitives, "primitive": questions.primitive, "slots": questions.slots,
-            "sessions": questions.sessions, "session": questions.session, "clients": questions.clients,
+            "primitives": questions.primitives,
+            "primitive": questions.primitive,
+            "slots": questions.slots,
+            "sessions": questions.sessions,
+            "session": questions.session,
+            "clients": questions.clients,
             "group": questions.group,
         }
         self._changes: Final[dict[str, Callable[[Client, dict[str, Any]], Awaitable[Any]]]] = {
-            "move-leader": questions.move_leader, "move-slots": questions.move_slots,
+            "move-leader": questions.move_leader,
+            "move-slots": questions.move_slots,
             "end-session": questions.end_session,
         }
         self._files: Final = {
-            entry.name: entry.read_bytes() for entry in (files(__package__) / "assets").iterdir()
+            entry.name: entry.read_bytes()
+            for entry in (files(__package__) / "assets").iterdir()
             if entry.name.rpartition(".")[2] in _TYPES
         }
         self.routes: Final = [
-            Route("/", self._file), Route("/assets/{name}", self._file), Route("/api/live", self._live),
-            Route("/api/{name}", self._read), Route("/api/{name}", self._change, methods=["POST"]),
+            Route("/", self._file),
+            Route("/assets/{name}", self._file),
+            Route("/api/live", self._live),
+            Route("/api/{name}", self._read),
+            Route("/api/{name}", self._change, methods=["POST"]),
         ]
 
     async def _file(self, request: Request) -> Response:

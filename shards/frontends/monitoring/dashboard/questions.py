@@ -43,7 +43,8 @@ class Questions:
         found = []
         try:
             listing = client.primitives(
-                _text(arguments, "prefix"), _text(arguments, "type") or None,
+                _text(arguments, "prefix"),
+                _text(arguments, "type") or None,
                 namespace=_text(arguments, "namespace"),
             )
             async for one in listing:
@@ -52,9 +53,7 @@ class Questions:
                     break
         except ValueError as error:
             raise WrongQuestion(str(error)) from None
-        return {
-            "names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values()),
-        }
+        return {"names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values())}
 
     async def primitive(self, arguments: Mapping[str, object]) -> object:
         """``namespace`` and ``name``: the primitive, who holds it and who waits."""
@@ -70,9 +69,16 @@ class Questions:
         size = await handle.size() if hasattr(handle, "size") else None
         claims = await claims_to(client.admin, self._ids, answer, PARTITIONS_ASKED_MAX)
         return {
-            "found": True, "name": answer["name"], "namespace": answer["namespace"], "type": answer["type"],
-            "created": answer["created"], "deleting": answer["deleting"], "pinned": answer["pinned"],
-            "partitions": answer["partitions"], "size": size, "claims": claims,
+            "found": True,
+            "name": answer["name"],
+            "namespace": answer["namespace"],
+            "type": answer["type"],
+            "created": answer["created"],
+            "deleting": answer["deleting"],
+            "pinned": answer["pinned"],
+            "partitions": answer["partitions"],
+            "size": size,
+            "claims": claims,
         }
 
     async def group(self, arguments: Mapping[str, object]) -> object:
@@ -124,7 +130,9 @@ class Questions:
             self._ids.shorten_all(one["claims"])
         others = {claim["session"] for one in held for claim in one["claims"]}
         return {
-            "found": bool(answer), "sessions": self._shortened(merged(answer)), "held": held,
+            "found": bool(answer),
+            "sessions": self._shortened(merged(answer)),
+            "held": held,
             "clients": await clients_of(client, self._ids, others | {self._ids.shorten(session)}),
         }
 

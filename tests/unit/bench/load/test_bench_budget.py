@@ -76,7 +76,8 @@ def test_every_step_names_modules_that_exist() -> None:
 def test_processor_time_is_split_by_thread() -> None:
     before = {1: ThreadTimes("python", 1.0, 1.0), 2: ThreadTimes("rocksdb:low", 0.5, 0.0)}
     after = {
-        1: ThreadTimes("python", 3.0, 1.5), 2: ThreadTimes("rocksdb:low", 0.75, 0.25),
+        1: ThreadTimes("python", 3.0, 1.5),
+        2: ThreadTimes("rocksdb:low", 0.75, 0.25),
         3: ThreadTimes("python", 0.25, 0.5),
     }
     found = between(1, before, after)
@@ -102,8 +103,13 @@ def test_samples_divide_only_the_time_within_the_program() -> None:
 
 
 def test_the_table_has_a_column_for_each_process_and_a_sum() -> None:
-    load = Loaded(callers=64, operations_per_second=1000, p50_ms=1, nodes=3,
-                  parts=[part(CLIENT), part(LEADER, apply=1), part(OTHER)])
+    load = Loaded(
+        callers=64,
+        operations_per_second=1000,
+        p50_ms=1,
+        nodes=3,
+        parts=[part(CLIENT), part(LEADER, apply=1), part(OTHER)],
+    )
     assert load.whole == 4 * 14, "each of the two other nodes counts"
     shown = section(Budget(began="now", command="c", machine=MACHINE, product="p", profiler="", loads=[load]))
     assert list(shown.head) == ["µs a write", "64: client", "64: leading node", "64: other node"]

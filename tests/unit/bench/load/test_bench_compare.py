@@ -41,9 +41,7 @@ def of_rates(*rates: float, subject: str = "quorate", shape: Shape = WRITE) -> l
 
 def a_run(*measurements: Measurement, version: str = "1") -> Run:
     subjects = [SubjectInfo(name="quorate", title="Quorate", version=version)]
-    return Run(
-        began="", command="", machine=MACHINE, subjects=subjects, measurements=list(measurements)
-    )
+    return Run(began="", command="", machine=MACHINE, subjects=subjects, measurements=list(measurements))
 
 
 def saved(folder: Path, name: str, kept: Run) -> str:
@@ -64,7 +62,9 @@ def test_repeats_are_grouped_by_subject_and_shape() -> None:
     mine = [*of_rates(100, 300), *of_rates(5, shape=other), *of_rates(200)]
     found = group([*mine, *of_rates(7, subject="etcd")])
     assert [(one.subject, one.shape.callers, len(one.measurements)) for one in found] == [
-        ("quorate", 64, 3), ("quorate", 16, 1), ("etcd", 64, 1),
+        ("quorate", 64, 3),
+        ("quorate", 16, 1),
+        ("etcd", 64, 1),
     ]
     rates = found[0].figures[THROUGHPUT.name]
     assert (rates.median, rates.low, rates.high) == (200, 100, 300)
@@ -173,12 +173,14 @@ def test_amounts_of_work_are_not_judged() -> None:
 
 def test_differing_machines_versions_and_failures_are_noted() -> None:
     new = msgspec.structs.replace(
-        run(repeats=1), machine=msgspec.structs.replace(MACHINE, cores=8),
+        run(repeats=1),
+        machine=msgspec.structs.replace(MACHINE, cores=8),
         subjects=[SubjectInfo(name="quorate", title="Quorate", version="2")],
     )
     notes = compare_runs(a_run(), new).notes
     assert notes == [
-        "the hosts differ: cores was 2, now 8", "quorate: version 1 before, 2 now",
+        "the hosts differ: cores was 2, now 8",
+        "quorate: version 1 before, 2 now",
         "new: measurements of nats, lock that failed: 1",
     ]
 
@@ -225,7 +227,8 @@ def test_json_has_every_figure_with_its_ranges(ran: Ran, tmp_path: Path) -> None
     assert code == 0
     assert sum(shown["verdicts"].values()) == len(shown["figures"])
     (line,) = (
-        one for one in shown["figures"]
+        one
+        for one in shown["figures"]
         if (one["subject"], one["figure"]) == ("quorate", P50.name)
         and one["shape"] == msgspec.to_builtins(Shape(workload="read", callers=64))
     )
@@ -272,7 +275,8 @@ def test_runs_with_nothing_in_common_fail(ran: Ran, tmp_path: Path) -> None:
     new = saved(tmp_path, "new", a_run(*of_rates(5, subject="etcd")))
     code, _, err = ran(old, new)
     assert (code, err) == (
-        1, "quorate: there is nothing to compare: the two sides have no figure in common\n"
+        1,
+        "quorate: there is nothing to compare: the two sides have no figure in common\n",
     )
 
 
@@ -296,9 +300,7 @@ def test_a_run_survives_writing_and_reading(tmp_path: Path) -> None:
         (b'{"format": "quorate-bench", "version": 1}', "missing required field `began`"),
     ],
 )
-def test_other_files_are_refused_in_one_line(
-    ran: Ran, tmp_path: Path, data: bytes, reason: str
-) -> None:
+def test_other_files_are_refused_in_one_line(ran: Ran, tmp_path: Path, data: bytes, reason: str) -> None:
     file = tmp_path / "run.json"
     file.write_bytes(data)
     code, out, err = ran(str(file), "--base", "quorate")

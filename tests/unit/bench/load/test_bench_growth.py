@@ -121,24 +121,55 @@ def a_growth() -> Growth:
         AtRate(part=0.5, measurement=measurement("quorate", half, 0, 500.0)),
     ]
     return Growth(
-        began="2026-03-01T12:00:00+00:00", command="a command", machine=MACHINE, product="1.0",
+        began="2026-03-01T12:00:00+00:00",
+        command="a command",
+        machine=MACHINE,
+        product="1.0",
         state=[
             State(entries=entries, value_bytes=size, restarts=restarts, **small)
             for entries, size in ((1000, 4000), (4000, 4000), (50_000, 100))
         ],
         bytes=[
-            Written(value_bytes=size, puts=1000, seconds=2.0, nodes=3, wal_bytes=wal, flushed_bytes=10,
-                    compacted_bytes=0, kernel_bytes=None)
+            Written(
+                value_bytes=size,
+                puts=1000,
+                seconds=2.0,
+                nodes=3,
+                wal_bytes=wal,
+                flushed_bytes=10,
+                compacted_bytes=0,
+                kernel_bytes=None,
+            )
             for size, wal in ((128, 3 * 128 * 1000 * 4), (4096, 3 * 4096 * 1000 * 2))
         ],
-        snapshot=[CaughtUp(value_bytes=500, puts=1000, keys=10, groups=4, snapshots=4, seconds=3.0,
-                           received_bytes=1_000_000, kernel_bytes=None)],
-        compaction=[Compactions(
-            callers=64, value_bytes=128, keys=10, nodes=3, jobs=2, compacted_bytes=5_000_000,
-            seconds=[Second(operations=100 + at, p99_ms=2.0, compacting=int(at == 3), flushing=0)
-                     for at in range(6)],
-        )],
-        load=loads, idle=[Idle(groups=16, seconds=20, resident_mb=[60, 61, 62], cpu_percent=[1, 2, 3])],
+        snapshot=[
+            CaughtUp(
+                value_bytes=500,
+                puts=1000,
+                keys=10,
+                groups=4,
+                snapshots=4,
+                seconds=3.0,
+                received_bytes=1_000_000,
+                kernel_bytes=None,
+            )
+        ],
+        compaction=[
+            Compactions(
+                callers=64,
+                value_bytes=128,
+                keys=10,
+                nodes=3,
+                jobs=2,
+                compacted_bytes=5_000_000,
+                seconds=[
+                    Second(operations=100 + at, p99_ms=2.0, compacting=int(at == 3), flushing=0)
+                    for at in range(6)
+                ],
+            )
+        ],
+        load=loads,
+        idle=[Idle(groups=16, seconds=20, resident_mb=[60, 61, 62], cpu_percent=[1, 2, 3])],
     )
 
 
@@ -159,8 +190,18 @@ def test_bytes_are_shown_in_multiples_of_the_value_with_the_target(shown: dict[s
     assert large[3] == "2.00"
     assert [note.partition("callers: ")[2] for note in shown["bytes"].notes] == ["4.00, met."]
     growth = a_growth()
-    growth.bytes = [Written(value_bytes=128, puts=10, seconds=1, nodes=1, wal_bytes=10 * 128 * 6,
-                            flushed_bytes=0, compacted_bytes=0, kernel_bytes=None)]
+    growth.bytes = [
+        Written(
+            value_bytes=128,
+            puts=10,
+            seconds=1,
+            nodes=1,
+            wal_bytes=10 * 128 * 6,
+            flushed_bytes=0,
+            compacted_bytes=0,
+            kernel_bytes=None,
+        )
+    ]
     worse = next(one for one in sections(growth) if one.name == "bytes")
     assert worse.notes[0].endswith("6.00, not yet.")
 
@@ -172,8 +213,15 @@ def test_seconds_with_a_compaction_are_shown_apart_and_shaded(shown: dict[str, S
     marked = svg(shown["compaction"].panels[0].image).count("opacity: 0.16")
     growth = a_growth()
     growth.compaction = [
-        Compactions(callers=64, value_bytes=128, keys=10, nodes=3, jobs=0, compacted_bytes=0,
-                    seconds=[Second(operations=100, p99_ms=2.0, compacting=0, flushing=0)] * 6)
+        Compactions(
+            callers=64,
+            value_bytes=128,
+            keys=10,
+            nodes=3,
+            jobs=0,
+            compacted_bytes=0,
+            seconds=[Second(operations=100, p99_ms=2.0, compacting=0, flushing=0)] * 6,
+        )
     ]
     calm = next(one for one in sections(growth) if one.name == "compaction")
     assert svg(calm.panels[0].image).count("opacity: 0.16") == marked - 1
@@ -182,7 +230,8 @@ def test_seconds_with_a_compaction_are_shown_apart_and_shaded(shown: dict[str, S
 def test_each_size_of_values_has_its_own_line(shown: dict[str, Section]) -> None:
     assert [label for _, label in shown["state"].legend] == [
         f"{what}, {size} B each"
-        for size in ("4,000", "100") for what in ("after KILL", "after TERM", "when all was written")
+        for size in ("4,000", "100")
+        for what in ("after KILL", "after TERM", "when all was written")
     ]
     assert len({colour for colour, _ in shown["state"].legend}) == 6
 
@@ -230,9 +279,7 @@ def test_a_wrong_option_is_refused_in_one_line(
     assert said in capsys.readouterr().err.splitlines()[-1]
 
 
-def test_a_failed_section_is_reported_and_exits_1(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_failed_section_is_reported_and_exits_1(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "growth.json"
     code = main(["--only", "state", "--sizes", "1000", "--data", str(tmp_path), "--report", str(file)])
     assert code == 1

@@ -43,7 +43,10 @@ def test_all_combinations_are_measured_once() -> None:
     assert len(found) == len(set(found)) == 16
     assert {(one.workload, one.callers, one.groups, one.value_bytes) for one in found} == {
         (workload, callers, groups, size)
-        for workload in ("write", "read") for callers in (1, 16) for groups in (4, 8) for size in (16, 64)
+        for workload in ("write", "read")
+        for callers in (1, 16)
+        for groups in (4, 8)
+        for size in (16, 64)
     }
 
 
@@ -94,7 +97,10 @@ def test_servers_take_turns_forwards_and_backwards() -> None:
 
 def test_each_number_of_groups_has_its_own_cluster() -> None:
     plan = Plan(
-        subjects=[Named("a", "one")], shapes=shapes(["write", "read"], callers=[1, 2], groups=[1, 16]),
-        repeats=1, seconds=1.0, warm_up=1.0,
+        subjects=[Named("a", "one")],
+        shapes=shapes(["write", "read"], callers=[1, 2], groups=[1, 16]),
+        repeats=1,
+        seconds=1.0,
+        warm_up=1.0,
     )
     assert [(batch.groups, len(batch.steps)) for batch in plan.batches()] == [(1, 4), (16, 4)]

@@ -103,9 +103,14 @@ def test_the_page_has_the_plots_of_each_sweep(whole: str) -> None:
 
 def test_the_page_shows_notes_missing_systems_failures_machine_and_command(whole: str) -> None:
     for text in (
-        "ZooKeeper (Python, kazoo)", "3.4.23, grpcio 1.76", "does not sync &lt;each&gt; write",
-        "it is not installed: pip install pysyncobj", "Made-up 3000 at 2.4 GHz", "280 µs a sync",
-        "quorate bench run --workloads write,read -o run.json", "it has &lt;none&gt;",
+        "ZooKeeper (Python, kazoo)",
+        "3.4.23, grpcio 1.76",
+        "does not sync &lt;each&gt; write",
+        "it is not installed: pip install pysyncobj",
+        "Made-up 3000 at 2.4 GHz",
+        "280 µs a sync",
+        "quorate bench run --workloads write,read -o run.json",
+        "it has &lt;none&gt;",
     ):
         assert text in whole
 
@@ -234,11 +239,14 @@ def test_without_an_output_file_tables_are_printed(ran: Ran, kept: str) -> None:
     assert (code, err) == (0, "")
     titles = [line for line in out.splitlines() if re.match(r"\w+: 3 nodes", line)]
     assert titles == [
-        "write: 3 nodes, 1,000 keys", "read: 3 nodes, 1,000 keys, 128 B, 16 groups",
+        "write: 3 nodes, 1,000 keys",
+        "read: 3 nodes, 1,000 keys, 128 B, 16 groups",
         "recovery: 3 nodes, 1,000 keys, 128 B, 16 groups, 1 caller",
     ]
     for text in (
-        "pysyncobj: not measured: it is not installed", "gap_s 0.21", "failed: nats, lock,",
+        "pysyncobj: not measured: it is not installed",
+        "gap_s 0.21",
+        "failed: nats, lock,",
         "nats: NATS JetStream (Python) · 2.9.10 · does not sync",
     ):
         assert text in out
@@ -280,9 +288,7 @@ def test_errors_are_one_line(ran: Ran, kept: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoded", ["", "AAAA", "not base64!", "é", latencies(1000)[0][:60]])
-def test_broken_latencies_are_refused_in_one_line(
-    ran: Ran, tmp_path: Path, encoded: str
-) -> None:
+def test_broken_latencies_are_refused_in_one_line(ran: Ran, tmp_path: Path, encoded: str) -> None:
     kept = few(("quorate", 300.0))
     one = kept.measurements[0]
     broken = msgspec.structs.replace(one, load=msgspec.structs.replace(one.load, latencies=encoded))

@@ -84,7 +84,11 @@ class Pretended:
     workloads = frozenset({"write", "read"})
 
     def __init__(
-        self, name: str, program: str | Callable[[Any, Shape], str] = PRINT, *, broken: str | None = None,
+        self,
+        name: str,
+        program: str | Callable[[Any, Shape], str] = PRINT,
+        *,
+        broken: str | None = None,
         cluster: type[Idle] = Idle,
     ) -> None:
         self.name = self.server = name
@@ -132,7 +136,10 @@ def execute(path: Path, *subjects: Pretended, repeats: int = 1, **asked: Any) ->
     asked = {"workloads": ["write"], "callers": [1], **asked}
     plan = Plan(subjects=subjects, shapes=shapes(**asked), repeats=repeats, seconds=0.1, warm_up=0.1)
     known = Run(
-        began="", command="", subjects=[], measurements=[],
+        began="",
+        command="",
+        subjects=[],
+        measurements=[],
         machine=MachineInfo(cpu="", cores=1, memory_gb=1, system="", python="", disk=""),
     )
     follower = Silent(path)
@@ -151,21 +158,26 @@ def test_the_result_of_a_load_is_kept_with_its_shape(tmp_path: Path) -> None:
     assert all(one.load == LOAD for one in found.measurements)
     order = [(one.subject, one.shape.workload, one.repeat) for one in found.measurements]
     assert order == [
-        ("a", "write", 0), ("a", "read", 0), ("b", "write", 0), ("b", "read", 0),
-        ("b", "write", 1), ("b", "read", 1), ("a", "write", 1), ("a", "read", 1),
+        ("a", "write", 0),
+        ("a", "read", 0),
+        ("b", "write", 0),
+        ("b", "read", 0),
+        ("b", "write", 1),
+        ("b", "read", 1),
+        ("a", "write", 1),
+        ("a", "read", 1),
     ]
     assert {one.shape.nodes for one in found.measurements} == {1}, "as many as there are"
     assert (a.starts, b.starts) == (2, 2)
 
 
-def test_a_system_that_does_not_start_is_skipped(
-    tmp_path: Path,
-) -> None:
+def test_a_system_that_does_not_start_is_skipped(tmp_path: Path) -> None:
     a, b = Pretended("a", broken="the disk\nis full"), Pretended("b")
     found = execute(tmp_path / "r.json", a, b, repeats=2)
     assert [one.subject for one in found.measurements] == ["b", "b"]
     assert [(one.subject, one.repeat, one.reason) for one in found.failed] == [
-        ("a", 0, "it did not start: the disk is full"), ("a", 1, "it did not start: the disk is full"),
+        ("a", 0, "it did not start: the disk is full"),
+        ("a", 1, "it did not start: the disk is full"),
     ]
     assert a.starts == 1
 

@@ -22,10 +22,14 @@ from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.long("laboratory")
 SLEEPER = [sys.executable, "-c", "import time; time.sleep(60)"]
-DEAF = [sys.executable, "-c", (
-    "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); "
-    "time.sleep(60)"
-)]
+DEAF = [
+    sys.executable,
+    "-c",
+    (
+        "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); "
+        "time.sleep(60)"
+    ),
+]
 
 
 def option(command: list[str], name: str) -> str:

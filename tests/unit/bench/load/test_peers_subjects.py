@@ -94,8 +94,12 @@ def test_a_second_of_writes_on_the_real_servers(subject: Subject, nodes: int, tm
         assert len(cluster.pids) == nodes
         shape = Shape(workload="write", callers=4, nodes=nodes, keys=100)
         done = subprocess.run(
-            subject.load(cluster, shape, 1.0, 0.2), capture_output=True, text=True, env=environment(),
-            timeout=90, check=False,
+            subject.load(cluster, shape, 1.0, 0.2),
+            capture_output=True,
+            text=True,
+            env=environment(),
+            timeout=90,
+            check=False,
         )
     finally:
         cluster.stop()
@@ -120,7 +124,10 @@ def test_etcds_own_client_loads_the_nodes_of_quorate(tmp_path: Path) -> None:
         for workload in ("write", "read", "lock"):
             shape = Shape(workload=workload, callers=4, nodes=3, keys=100)
             done = subprocess.run(
-                QUORATE_ETCD.load(cluster, shape, 0.5, 0.1), capture_output=True, text=True, timeout=90,
+                QUORATE_ETCD.load(cluster, shape, 0.5, 0.1),
+                capture_output=True,
+                text=True,
+                timeout=90,
                 check=False,
             )
             assert done.returncode == 0, done.stderr
@@ -136,7 +143,8 @@ def test_etcds_own_client_loads_the_nodes_of_quorate(tmp_path: Path) -> None:
 )
 def test_a_load_on_nothing_ends_with_one_line(module: str) -> None:
     peer = next(
-        one for one in SUBJECTS
+        one
+        for one in SUBJECTS
         if f"quorate.bench.peers.{module}"
         in one.load(Running(), Shape(workload="write", callers=1), 1.0, 0.0)
     )
@@ -144,8 +152,12 @@ def test_a_load_on_nothing_ends_with_one_line(module: str) -> None:
         pytest.skip(reason)
     command = [sys.executable, "-P", "-m", f"quorate.bench.peers.{module}", "--target", "127.0.0.1:9"]
     done = subprocess.run(
-        [*command, "--workload", "write", "--callers", "1", "--seconds", "1"], capture_output=True, text=True,
-        env=environment(), timeout=90, check=False,
+        [*command, "--workload", "write", "--callers", "1", "--seconds", "1"],
+        capture_output=True,
+        text=True,
+        env=environment(),
+        timeout=90,
+        check=False,
     )
     assert done.returncode == 1
     assert len(done.stderr.strip().splitlines()) == 1, done.stderr

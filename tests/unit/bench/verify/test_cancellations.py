@@ -91,8 +91,10 @@ async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_
     assert not [key for key in rows if key[2:4] == b"\xff\xff" and key[14] == 8], "holdings"
     waiting = {
         (type, op)
-        for type, operations in OPERATIONS.items() if type > Type.SYSTEM
-        for op, operation in operations.commands.items() if operation.deferred
+        for type, operations in OPERATIONS.items()
+        if type > Type.SYSTEM
+        for op, operation in operations.commands.items()
+        if operation.deferred
     }
     assert waiting <= group.operations, (
         "an operation that waits is not in bench/verify/cancellations/calls.py"

@@ -43,7 +43,12 @@ def test_a_recorded_history_is_read_back() -> None:
     assert history.metadata["seed"] == 7
     put, entry, remove, size, clear = history.calls
     assert (put.args, put.start_us, put.end_us, put.outcome, put.result, put.position) == (
-        ["k", b"\x00\xff"], 1, 3, "ok", 17, 17,
+        ["k", b"\x00\xff"],
+        1,
+        3,
+        "ok",
+        17,
+        17,
     )
     assert entry.read == "stale"
     assert entry.extra == {"bound_ms": 50, "session": "s"}

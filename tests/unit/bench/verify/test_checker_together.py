@@ -70,16 +70,25 @@ def test_the_steps_of_a_transaction_share_a_revision_that_no_other_call_has() ->
 
 def test_an_element_that_was_put_back_may_go_to_another_transaction_of_unknown_outcome() -> None:
     assert is_valid(
-        ("call", [["queue", "jobs", "offer", "x"]], applied(3)), ("transact", [POLL, ADD], UNKNOWN),
-        ("transact", [POLL, TAG], UNKNOWN), ("read", [COUNT, HAS_TAG], applied(1, True)),
+        ("call", [["queue", "jobs", "offer", "x"]], applied(3)),
+        ("transact", [POLL, ADD], UNKNOWN),
+        ("transact", [POLL, TAG], UNKNOWN),
+        ("read", [COUNT, HAS_TAG], applied(1, True)),
     )
 
 
-@pytest.mark.parametrize(("op", "steps", "result"), [
-    ("transact", [], applied()), ("transact", [["lock", "x", "acquire"]], applied(1)),
-    ("transact", [ADD[:3]], applied(1)), ("read", [ADD], applied(1)), ("transact", [ADD], {"failed": 1}),
-    ("transact", [ADD, ADD], applied(1)), ("call", [ADD, ADD], applied(1, 2)),
-])
+@pytest.mark.parametrize(
+    ("op", "steps", "result"),
+    [
+        ("transact", [], applied()),
+        ("transact", [["lock", "x", "acquire"]], applied(1)),
+        ("transact", [ADD[:3]], applied(1)),
+        ("read", [ADD], applied(1)),
+        ("transact", [ADD], {"failed": 1}),
+        ("transact", [ADD, ADD], applied(1)),
+        ("call", [ADD, ADD], applied(1, 2)),
+    ],
+)
 def test_malformed_steps_and_results_are_refused(op: str, steps: list[list[Any]], result: Any) -> None:
     with pytest.raises(HistoryFormatError):
         is_valid((op, steps, result))

@@ -261,9 +261,7 @@ def test_a_release_may_reveal_the_token_of_an_unknown_grant() -> None:
 
 
 @pytest.mark.parametrize(("op", "args"), [("replace", [2, 5]), ("unset", [5])])
-def test_a_value_never_has_a_revision_that_a_result_excluded(
-    op: str, args: list[object]
-) -> None:
+def test_a_value_never_has_a_revision_that_a_result_excluded(op: str, args: list[object]) -> None:
     for at, wrong in ((5, True), (6, False)):
         story = Story("register")
         story.call("a", "set", 1)
@@ -282,9 +280,7 @@ def entry(value: int, revision: int) -> dict[str, int]:
     return {"value": value, "revision": revision}
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "wrong"), [(3, 4, False), (4, 3, True), (4, 4, True)]
-)
+@pytest.mark.parametrize(("first", "second", "wrong"), [(3, 4, False), (4, 3, True), (4, 4, True)])
 @pytest.mark.parametrize("is_turned", [False, True])
 def test_revisions_that_are_learned_of_two_keys_agree_with_the_order_of_their_changes(
     first: int, second: int, wrong: bool, is_turned: bool

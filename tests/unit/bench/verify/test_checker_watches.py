@@ -108,10 +108,10 @@ def three_puts(**fields: Any) -> Story:
 
 
 def test_a_missing_key_is_noticed_if_there_is_one_partition() -> None:
-    assert "missed \"b\"" in tell(three_puts(), event(1, 1), event(3, 3)).reason()
+    assert 'missed "b"' in tell(three_puts(), event(1, 1), event(3, 3)).reason()
     events = event(1, 1, partition=4), event(3, 3, partition=4)
     assert tell(three_puts(), *events).reason() == ""
-    assert "missed \"b\"" in tell(three_puts(pinned=True), *events).reason()
+    assert 'missed "b"' in tell(three_puts(pinned=True), *events).reason()
 
 
 @pytest.mark.parametrize("kind", ["expired", "removed"])
@@ -125,7 +125,7 @@ def test_only_present_keys_are_removed(kind: str) -> None:
 
 
 def test_a_watch_of_one_key_gets_its_events_and_no_others() -> None:
-    assert "watches \"b\" alone" in tell(three_puts(key="b"), event(1, 1)).reason()
+    assert 'watches "b" alone' in tell(three_puts(key="b"), event(1, 1)).reason()
     assert tell(three_puts(key="k"), event(1, 1), event(3, 3)).reason() == ""
 
 
@@ -150,7 +150,7 @@ def test_a_next_of_unknown_outcome_may_have_taken_one_event() -> None:
 
 
 def test_a_missing_event_must_fit_the_place_of_the_lost_call() -> None:
-    assert "missed \"k\" at revision 2" in lost(event(1, 1), event(3, 3)).reason()
+    assert 'missed "k" at revision 2' in lost(event(1, 1), event(3, 3)).reason()
 
 
 def test_an_unknown_kind_of_event_is_named() -> None:

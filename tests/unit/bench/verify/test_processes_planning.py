@@ -74,7 +74,8 @@ def test_an_impossible_history_fails_its_episode(tmp_path: Path) -> None:
 def test_the_report_shows_faults_gaps_and_verdicts() -> None:
     outcome = Outcome(4, "1/4", 3, ["map"], begin=100.0, end=130.0, healed=120.0, progress_seconds=0.5)
     outcome.faults = [
-        InjectedFault("kill", 105.0, "n2 <the leader>", 110.0), InjectedFault("loss", 104.0, "5%", 111.0),
+        InjectedFault("kill", 105.0, "n2 <the leader>", 110.0),
+        InjectedFault("loss", 104.0, "5%", 111.0),
     ]
     gaps = [["all", 105.0, 107.5], ["map", 104.0, 108.0]]
     outcome.samples = [

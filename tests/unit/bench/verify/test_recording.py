@@ -47,10 +47,15 @@ def recording(lines: list[str]) -> RecordingClient:
     return RecordingClient("", cast(Any, None), Recorder(lines.append, lambda: 0), "c1", ["guard"])
 
 
-@pytest.mark.parametrize(("state", "released", "ended"), [
-    (LeaseState.CONNECTED, True, "ok"), (LeaseState.LOST, False, "ok"), (LeaseState.CONNECTED, False, "info"),
-    (LeaseState.SUSPENDED, False, "info"),
-])
+@pytest.mark.parametrize(
+    ("state", "released", "ended"),
+    [
+        (LeaseState.CONNECTED, True, "ok"),
+        (LeaseState.LOST, False, "ok"),
+        (LeaseState.CONNECTED, False, "info"),
+        (LeaseState.SUSPENDED, False, "info"),
+    ],
+)
 async def test_a_release_overtaken_by_the_loss_of_the_lease_has_an_unknown_outcome(
     state: str, released: bool, ended: str
 ) -> None:

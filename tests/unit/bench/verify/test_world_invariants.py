@@ -99,7 +99,8 @@ def test_two_replicas_that_commit_different_entries() -> None:
     found.observed(View(ReplicaId(1), commit=Index(1), last_index=Index(1)), Log([entry(1, 1)]), settled=True)
     with pytest.raises(InvariantViolation, match="was committed"):
         found.observed(
-            View(ReplicaId(2), term=Term(2), commit=Index(1), last_index=Index(1)), Log([entry(2, 1)]),
+            View(ReplicaId(2), term=Term(2), commit=Index(1), last_index=Index(1)),
+            Log([entry(2, 1)]),
             settled=True,
         )
 

@@ -48,8 +48,13 @@ class Stage:
         self.slot, self.id = create(Session(self.group), "it", type_)
 
     def batch(
-        self, op: int, *commands: tuple[list[Any], bytes], who: Session | None = None,
-        primitive: PrimitiveId | None = None, type_: int | None = None, **rest: Any,
+        self,
+        op: int,
+        *commands: tuple[list[Any], bytes],
+        who: Session | None = None,
+        primitive: PrimitiveId | None = None,
+        type_: int | None = None,
+        **rest: Any,
     ) -> list[Answer]:
         return (who or self.session).send_batch(
             self.slot, primitive or self.id, 0, self.type if type_ is None else type_, op, commands, **rest
@@ -115,7 +120,8 @@ def test_commands_that_are_all_ok_and_no_more_are_answered_as_a_run_and_else_one
     assert answers_of(again) == [ok[1], ok[2], ok[5]]
     mixed = put(5, value, b"", value)
     assert (mixed[0], codes([decode_answer(each) for each in answers_of(mixed)])) == (
-        Code.BATCH, [Code.OK, Code.BAD_REQUEST, Code.OK]
+        Code.BATCH,
+        [Code.OK, Code.BAD_REQUEST, Code.OK],
     )
     whole = put(1, *[value] * 7)
     assert answers_of(whole) == [*ok[:3], ok[5], *answers_of(mixed)]

@@ -36,7 +36,18 @@ from quorate.router.wire.frames import HEADER_BYTES, AnswerReader, encode_answer
 ID = b"i" * 16
 PRIMITIVE = PrimitiveId(SlotId(7), Revision(1 << 62))
 BATCH = CommandBatch(
-    ID, 1, SlotId(2), 3, 4, 3, PRIMITIVE, 5, 16, 1, (1, 1 << 63), [[b"k", None, 1], [], [b"other"]],
+    ID,
+    1,
+    SlotId(2),
+    3,
+    4,
+    3,
+    PRIMITIVE,
+    5,
+    16,
+    1,
+    (1, 1 << 63),
+    [[b"k", None, 1], [], [b"other"]],
     [b"body", b"", b"x" * 70_000],
 )
 _COUNT_AT = COMMAND_HEADER.size - 2
@@ -164,15 +175,21 @@ def test_one_wrong_byte_in_a_batch_gives_a_batch_or_bad_record(at: int, byte: in
 
 
 @given(
-    st.lists(st.tuples(st.lists(st.binary(max_size=9), max_size=2), st.binary(max_size=9)), min_size=1,
-             max_size=BATCH_COMMANDS_MAX),
-    st.lists(st.integers(0, (1 << 64) - 1), max_size=9), st.integers(0, (1 << 64) - 1),
+    st.lists(
+        st.tuples(st.lists(st.binary(max_size=9), max_size=2), st.binary(max_size=9)),
+        min_size=1,
+        max_size=BATCH_COMMANDS_MAX,
+    ),
+    st.lists(st.integers(0, (1 << 64) - 1), max_size=9),
+    st.integers(0, (1 << 64) - 1),
 )
 def test_the_commands_of_a_batch_are_those_that_were_put_into_it(
     commands: list[tuple[list[bytes], bytes]], exceptions: list[int], sequence: int
 ) -> None:
     batch = BATCH._replace(
-        sequence=sequence, exceptions=tuple(exceptions), args=[args for args, _ in commands],
+        sequence=sequence,
+        exceptions=tuple(exceptions),
+        args=[args for args, _ in commands],
         bodies=[body for _, body in commands],
     )
     assert decode_batch(encode_batch(batch)) == batch
@@ -208,33 +225,46 @@ def test_answers_of_batches_and_plain_ones_are_told_apart_in_one_frame() -> None
     other = encode_answer(Code.CONDITION, 8, b"")
     long = encode_answer(Code.OK, 9, b"x" * 300)
     found = read(
-        (1, ONE), (10, encode_batch_answer([ONE, other, long])), (13, encode_batch_answer([other])),
-        (20, long), (22, encode_batch_ok(3, 100)), (25, encode_batch_ok(1, (1 << 64) - 1)),
+        (1, ONE),
+        (10, encode_batch_answer([ONE, other, long])),
+        (13, encode_batch_answer([other])),
+        (20, long),
+        (22, encode_batch_ok(3, 100)),
+        (25, encode_batch_ok(1, (1 << 64) - 1)),
         (30, encode_batch_answer([long, ONE])),
     )
     assert found == [
         (1, Code.OK, 7, b"one", False),
-        (10, Code.OK, 7, b"one", True), (11, Code.CONDITION, 8, b"", True),
+        (10, Code.OK, 7, b"one", True),
+        (11, Code.CONDITION, 8, b"", True),
         (12, Code.OK, 9, b"x" * 300, True),
-        (13, Code.CONDITION, 8, b"", True), (20, Code.OK, 9, b"x" * 300, False),
-        (22, Code.OK, 100, b"", True), (23, Code.OK, 101, b"", True), (24, Code.OK, 102, b"", True),
+        (13, Code.CONDITION, 8, b"", True),
+        (20, Code.OK, 9, b"x" * 300, False),
+        (22, Code.OK, 100, b"", True),
+        (23, Code.OK, 101, b"", True),
+        (24, Code.OK, 102, b"", True),
         (25, Code.OK, (1 << 64) - 1, b"", True),
-        (30, Code.OK, 9, b"x" * 300, True), (31, Code.OK, 7, b"one", True),
+        (30, Code.OK, 9, b"x" * 300, True),
+        (31, Code.OK, 7, b"one", True),
     ]
 
 
 @pytest.mark.parametrize(
     "answer",
     [
-        encode_answer(Code.BATCH, 0), encode_answer(Code.BATCH, 1),
+        encode_answer(Code.BATCH, 0),
+        encode_answer(Code.BATCH, 1),
         encode_answer(Code.BATCH, 1, b"\0\0\0\x0c" + ONE[:-1]),
         encode_answer(Code.BATCH, 1, b"\0\0\0\x0d" + ONE),
         encode_answer(Code.BATCH, 1, b"\0\0\0\x08" + ONE[:8]),
         encode_answer(Code.BATCH, 1, b"\0\0\0\x0c" + ONE + b"\0"),
-        encode_answer(Code.BATCH, 2, b"\0\0\0\x0c" + ONE), encode_answer(Code.BATCH, 0, b"\0\0\0\x0c" + ONE),
+        encode_answer(Code.BATCH, 2, b"\0\0\0\x0c" + ONE),
+        encode_answer(Code.BATCH, 0, b"\0\0\0\x0c" + ONE),
         encode_answer(Code.BATCH, 1, b"\0\0\0\x0c" + ONE + b"\0\0\0\x0c" + ONE),
-        encode_batch_answer([ONE, encode_batch_answer([ONE])]), encode_batch_answer([ONE, b""]),
-        encode_batch_answer([ONE, b"\0\0"]), encode_batch_answer([ONE, encode_batch_ok(1, 7)]),
+        encode_batch_answer([ONE, encode_batch_answer([ONE])]),
+        encode_batch_answer([ONE, b""]),
+        encode_batch_answer([ONE, b"\0\0"]),
+        encode_batch_answer([ONE, encode_batch_ok(1, 7)]),
     ],
 )
 def test_a_batch_s_answer_that_is_none_is_a_protocol_error(answer: bytes) -> None:
@@ -247,7 +277,8 @@ def test_a_batch_s_answer_that_is_none_is_a_protocol_error(answer: bytes) -> Non
     [
         encode_answer(Code.BATCH_OK, 1),
         *(encode_answer(Code.BATCH_OK, 1, bytes(size)) for size in (7, 9, 16)),
-        encode_batch_ok(0, 7), encode_batch_ok(BATCH_COMMANDS_MAX + 1, 7),
+        encode_batch_ok(0, 7),
+        encode_batch_ok(BATCH_COMMANDS_MAX + 1, 7),
         encode_batch_ok(2, (1 << 64) - 1),
     ],
 )

@@ -111,11 +111,23 @@ def test_expected_dicts_in_a_batch_match_in_any_order_of_keys(stage: Stage) -> N
     stage.session._sequence += len(keys)
     expected = [in_order(given) for given in (HELD, OTHER, HELD, HELD)]
     news = [encode_value(number) for number in range(4)]
-    record = encode_batch(CommandBatch(
-        SESSION_ID, stage.session.number, SLOT, 1, first, first - 1, stage.map, 0, Map.TYPE,
-        mapops.Op.COMPARE_AND_SET, (), [[key, 0, len(expected[0])] for key in keys],
-        [was + new for was, new in zip(expected, news, strict=True)],
-    ))
+    record = encode_batch(
+        CommandBatch(
+            SESSION_ID,
+            stage.session.number,
+            SLOT,
+            1,
+            first,
+            first - 1,
+            stage.map,
+            0,
+            Map.TYPE,
+            mapops.Op.COMPARE_AND_SET,
+            (),
+            [[key, 0, len(expected[0])] for key in keys],
+            [was + new for was, new in zip(expected, news, strict=True)],
+        )
+    )
     stage.node.ask([record])
     assert [stage.get(key) for key in keys] == [news[0], encode_value(HELD), news[2], b""]
 
@@ -159,9 +171,7 @@ def test_commands_wait_while_the_store_refuses_writes(stage: Stage) -> None:
 
 
 @pytest.mark.interpreted
-def test_comparisons_in_one_round_are_limited_in_bytes(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_comparisons_in_one_round_are_limited_in_bytes(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = [encode_key(number) for number in range(3)]
     for key in keys:
         stage.put(HELD, key)

@@ -33,7 +33,8 @@ TAKE: dict[int, tuple[int, list[Any], bytes]] = {
     MAP: (map_machine.Op.LOCK, [encode_key("key"), True], b""),
 }
 GIVE = {
-    LOCK: lock_machine.Op.RELEASE, READ_WRITE: read_write_lock_machine.Op.RELEASE,
+    LOCK: lock_machine.Op.RELEASE,
+    READ_WRITE: read_write_lock_machine.Op.RELEASE,
     ELECTION: election_machine.Op.RESIGN,
 }
 TIMEOUT_MS = 10_000

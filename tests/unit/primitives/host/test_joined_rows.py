@@ -79,8 +79,15 @@ class Pair:
         return self.apply(encode_register(Register(who, FOLLOWS_MOVES | next(self._counts), 10_000))).revision
 
     def send(
-        self, number: int, sequence: int, primitive: PrimitiveId, type: int, op: int, args: list[Any],
-        body: bytes = b"", who: bytes = ME,
+        self,
+        number: int,
+        sequence: int,
+        primitive: PrimitiveId,
+        type: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
+        who: bytes = ME,
     ) -> Answer | None:
         command = Command(who, number, 0, self.epoch, sequence, 0, primitive, 0, type, op, (), args, body)
         return self.apply(encode_command(command))

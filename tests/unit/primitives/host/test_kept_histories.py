@@ -43,9 +43,11 @@ class Keeper(Machine):
         for _ in range(args[0]):
             before, first = first, b""
             for number in range(COUNT):
-                previous = b"" if before is None else before[:8] + (
-                    int.from_bytes(before[8:], "big") + number
-                ).to_bytes(2, "big")
+                previous = (
+                    b""
+                    if before is None
+                    else before[:8] + (int.from_bytes(before[8:], "big") + number).to_bytes(2, "big")
+                )
                 event_id = ctx.emit(16, b"%d" % number, body, previous=previous, kept=True)
                 first = first or event_id
         ctx.table(0).put(_LAST, first or b"")

@@ -88,15 +88,25 @@ class Walk:
         key, value, ttl_ms = random.choice(_KEYS), random.choice(_VALUES), random.choice((0, 50, 5000))
         commands: dict[int, list[tuple[int, list[Any], bytes]]] = {
             MAP: [
-                (1, [key, ttl_ms, 0, 0], value), (1, [key, 0, 16, 0], value),
+                (1, [key, ttl_ms, 0, 0], value),
+                (1, [key, 0, 16, 0], value),
                 (1, [key, 0, 2, self.seen(slot)], value),
-                (2, [key], b""), (5, [], b""), (7, [key, True], b""), (7, [key, True], b""),
+                (2, [key], b""),
+                (5, [], b""),
+                (7, [key, True], b""),
+                (7, [key, True], b""),
                 (7, [key, False], b""),
-                (8, [key, self.seen(slot)], b""), (8, [key, self.seen(slot)], b""),
+                (8, [key, self.seen(slot)], b""),
+                (8, [key, self.seen(slot)], b""),
             ],
             COUNTER: [(1, [7], b""), (2, [random.randrange(9)], b"")],
-            LOCK: [(1, [], b""), (1, [], b""), (2, [], b""), (3, [self.seen(slot)], b""),
-                   (3, [self.seen(slot)], b"")],
+            LOCK: [
+                (1, [], b""),
+                (1, [], b""),
+                (2, [], b""),
+                (3, [self.seen(slot)], b""),
+                (3, [self.seen(slot)], b""),
+            ],
             VALUE: [(1, [ttl_ms, 0, 0], value), (3, [], b"")],
             SET: [(1, [key, ttl_ms], b""), (2, [key], b""), (6, [], b"")],
             QUEUE: [(1, [], value), (3, [], b""), (4, [], b""), (5, [], b"")],
@@ -110,9 +120,20 @@ class Walk:
         if slots:
             key = self.random.choice(_KEYS)
             asked: list[tuple[int, int, list[Any]]] = [
-                (MAP, 1, [key]), (MAP, 3, []), (MAP, 4, [b"", 100, True]), (MAP, 6, [key]), (COUNTER, 1, []),
-                (LOCK, 1, []), (VALUE, 1, []), (SET, 2, []), (SET, 3, [b"", 100, True]), (QUEUE, 2, []),
-                (QUEUE, 3, [b"", 100, True]), (ELECTION, 1, []), (ELECTION, 2, [b""]), (LIST, 2, []),
+                (MAP, 1, [key]),
+                (MAP, 3, []),
+                (MAP, 4, [b"", 100, True]),
+                (MAP, 6, [key]),
+                (COUNTER, 1, []),
+                (LOCK, 1, []),
+                (VALUE, 1, []),
+                (SET, 2, []),
+                (SET, 3, [b"", 100, True]),
+                (QUEUE, 2, []),
+                (QUEUE, 3, [b"", 100, True]),
+                (ELECTION, 1, []),
+                (ELECTION, 2, [b""]),
+                (LIST, 2, []),
             ]
             self.world.query(
                 self.random.choice(slots), *self.random.choice([one for one in asked if one[0] in self.types])

@@ -116,8 +116,19 @@ def test_a_frozen_slot_serves_nothing() -> None:
     assert applier.slots.is_frozen(0)
     assert not applier.owns(0, 1)
     command = Command(
-        numbering.session_id, numbering.number, SlotId(0), 1, 9, 0, CATALOG_ID, 0, Type.SESSION,
-        SessionOp.NOOP, (), [], b"",
+        numbering.session_id,
+        numbering.number,
+        SlotId(0),
+        1,
+        9,
+        0,
+        CATALOG_ID,
+        0,
+        Type.SESSION,
+        SessionOp.NOOP,
+        (),
+        [],
+        b"",
     )
     (answer,) = made.apply(0, encode_command(command)).answers
     assert answer is not None

@@ -251,8 +251,12 @@ def test_a_retry_of_a_failed_command_gets_its_failure() -> None:
 @pytest.mark.parametrize(
     ("name", "code"),
     [
-        ("refused", Code.OVERFLOW), ("none", Code.MACHINE_FAILED), ("text", Code.MACHINE_FAILED),
-        ("code", Code.MACHINE_FAILED), ("pending", Code.MACHINE_FAILED), ("three", Code.MACHINE_FAILED),
+        ("refused", Code.OVERFLOW),
+        ("none", Code.MACHINE_FAILED),
+        ("text", Code.MACHINE_FAILED),
+        ("code", Code.MACHINE_FAILED),
+        ("pending", Code.MACHINE_FAILED),
+        ("three", Code.MACHINE_FAILED),
     ],
 )
 def test_a_refusal_or_malformed_result_undoes_all_writes(name: str, code: int) -> None:

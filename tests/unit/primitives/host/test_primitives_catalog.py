@@ -26,7 +26,12 @@ PROBE = Probe.TYPE
 
 
 def _create(
-    group: Group, who: Client, namespace: Any, name: Any, type: Any, partitions: Any,
+    group: Group,
+    who: Client,
+    namespace: Any,
+    name: Any,
+    type: Any,
+    partitions: Any,
     config: bytes | None = None,
 ) -> Answer:
     args, body = create_arguments(namespace, name, type, partitions, config)
@@ -114,10 +119,20 @@ def test_names_and_ids_are_looked_up_across_a_reload() -> None:
 @pytest.mark.parametrize(
     "args",
     [
-        ["", "", PROBE, 0], ["", "a\n", PROBE, 0], ["a\0b", "c", PROBE, 0], ["", "e\u0301", PROBE, 0],
-        ["", "a" * 513, PROBE, 0], ["", b"a", PROBE, 0], ["", "a", PROBE, -1],
-        ["", "a", PROBE, PARTITIONS_MAX + 1], ["", "a", PROBE, True], ["", "a", 99, 0], ["", "a", 99, 4],
-        ["", "a", Type.CATALOG, 0], ["", "a", None, 0], [None, "a", PROBE, 0],
+        ["", "", PROBE, 0],
+        ["", "a\n", PROBE, 0],
+        ["a\0b", "c", PROBE, 0],
+        ["", "e\u0301", PROBE, 0],
+        ["", "a" * 513, PROBE, 0],
+        ["", b"a", PROBE, 0],
+        ["", "a", PROBE, -1],
+        ["", "a", PROBE, PARTITIONS_MAX + 1],
+        ["", "a", PROBE, True],
+        ["", "a", 99, 0],
+        ["", "a", 99, 4],
+        ["", "a", Type.CATALOG, 0],
+        ["", "a", None, 0],
+        [None, "a", PROBE, 0],
     ],
 )
 def test_a_creation_that_makes_no_sense_is_refused(args: list[Any]) -> None:
@@ -132,9 +147,15 @@ def test_a_configuration_is_bounded() -> None:
 
 def test_questions_that_make_no_sense_are_refused() -> None:
     group, _ = _group()
-    for op, *args in ((99,), (CatalogOp.LOOKUP, "a"), (CatalogOp.LOOKUP, 1, 2), (CatalogOp.LOOKUP_ID, "a"),
-                      (CatalogOp.LOOKUP_ID, -1), (CatalogOp.LIST, "", "", None, 1, 0),
-                      (CatalogOp.LIST, "", "", "", 0, 0)):
+    for op, *args in (
+        (99,),
+        (CatalogOp.LOOKUP, "a"),
+        (CatalogOp.LOOKUP, 1, 2),
+        (CatalogOp.LOOKUP_ID, "a"),
+        (CatalogOp.LOOKUP_ID, -1),
+        (CatalogOp.LIST, "", "", None, 1, 0),
+        (CatalogOp.LIST, "", "", "", 0, 0),
+    ):
         assert _ask(group, op, *args).code == Code.BAD_REQUEST
 
 

@@ -79,8 +79,11 @@ def test_only_stored_answers_have_rows(written: bool) -> None:
 
 
 STEPS = st.lists(
-    st.tuples(st.sampled_from(("answer", "long", "run", "wait", "grant", "withdraw", "acknowledge", "flush")),
-              st.integers(0, 4), st.booleans()),
+    st.tuples(
+        st.sampled_from(("answer", "long", "run", "wait", "grant", "withdraw", "acknowledge", "flush")),
+        st.integers(0, 4),
+        st.booleans(),
+    ),
     max_size=40,
 )
 
@@ -138,9 +141,7 @@ def test_a_run_is_acknowledged_from_its_beginning() -> None:
     dedup.last = 6
     dedup.acknowledge(2, ())
     left = {3: 72, 4: 73, 5: 90, 6: 91}
-    assert _kept(dedup) == {
-        at: (encode_answer(Code.OK, revision), TARGET) for at, revision in left.items()
-    }
+    assert _kept(dedup) == {at: (encode_answer(Code.OK, revision), TARGET) for at, revision in left.items()}
     dedup.acknowledge(5, (4,))
     assert [at for at in range(8) if dedup.find(at)] == [4, 6]
     assert dedup.drop(1) == 1

@@ -229,7 +229,8 @@ def test_watches_are_told_that_their_primitive_was_deleted() -> None:
     put(who, slot, primitive, 0, "k")
     delete(who, "few", Map.TYPE)
     assert [(target_, row[0]) for target_, _, row in events] == [
-        (target, EventKind.PUT), (target, EventKind.DELETED),
+        (target, EventKind.PUT),
+        (target, EventKind.DELETED),
     ]
 
 

@@ -38,7 +38,10 @@ pytestmark = pytest.mark.usefixtures("short_ranges")
 PROBE = Probe.TYPE
 NOT_TAKEN = (Code.SESSION_LOST, Code.OUT_OF_ORDER, Code.ANSWERS_FULL)
 LIMITS = ApplierLimits(
-    answers_stored_max=6, sessions_max=5, rows_a_command_max=20, cache_bytes_max=2000,
+    answers_stored_max=6,
+    sessions_max=5,
+    rows_a_command_max=20,
+    cache_bytes_max=2000,
     history=HistoryLimits(events_max=6, bytes_max=700, age_ms=600_000),
 )
 SLOTS = (1, 2)
@@ -50,8 +53,10 @@ OPS = st.one_of(
     st.tuples(st.just(Op.PUT), st.tuples(KEYS, st.binary(max_size=2)).map(list)),
     st.tuples(st.just(Op.WAIT), st.just([])),
     st.tuples(st.just(Op.WAKE), st.integers(1, 3).map(lambda count: [count])),
-    st.tuples(st.just(Op.ARM), st.tuples(st.integers(0, 3000),
-              st.sampled_from([b"x", b"again", b"raise", b"wake"])).map(list)),
+    st.tuples(
+        st.just(Op.ARM),
+        st.tuples(st.integers(0, 3000), st.sampled_from([b"x", b"again", b"raise", b"wake"])).map(list),
+    ),
     st.tuples(st.just(Op.HOLD), st.integers(1, 2).map(lambda count: [count])),
     st.tuples(st.just(Op.EMIT), st.tuples(KEYS, st.booleans()).map(list)),
     st.tuples(st.just(Op.EMIT), st.tuples(KEYS, st.just(True)).map(list)),
@@ -108,7 +113,13 @@ class Script:
             floor = max(who.last.get(slot, 0) - behind, 0)
             exceptions = (floor,) if behind == 2 and floor else ()
             record = drive.record(
-                who, probes[slot], op, arguments, type=PROBE, slot=slot, acknowledged=floor,
+                who,
+                probes[slot],
+                op,
+                arguments,
+                type=PROBE,
+                slot=slot,
+                acknowledged=floor,
                 exceptions=exceptions,
             )
         else:
@@ -116,7 +127,12 @@ class Script:
             who = self.whos[client]
             number = max(who.last.get(slot, 0) - behind, 0)
             record = drive.record(
-                who, CATALOG_ID, SessionOp.WITHDRAW, [number], type=Type.SESSION, slot=slot,
+                who,
+                CATALOG_ID,
+                SessionOp.WITHDRAW,
+                [number],
+                type=Type.SESSION,
+                slot=slot,
                 acknowledged=max(number - 1, 0),
             )
         self.sent.append(record)

@@ -56,8 +56,10 @@ ENCODED += [
     (Expire(ID, 2), encode_expire(Expire(ID, 2))),
     (Fire(2), encode_fire(Fire(2))),
     (Marker(b"nonce"), encode_marker(Marker(b"nonce"))),
-    (Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"),
-     encode_open(Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"))),
+    (
+        Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"),
+        encode_open(Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c")),
+    ),
     (Internal(2, 1, ["a"], b"body"), encode_internal(Internal(2, 1, ["a"], b"body"))),
 ]
 QUERY = Query(SlotId(2), 3, PRIMITIVE, 5, 16, 1, 0, 9, [b"k"], b"body")

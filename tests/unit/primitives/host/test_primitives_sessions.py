@@ -193,8 +193,9 @@ def test_an_old_acknowledgement_in_a_later_command_brings_nothing_back_and_drops
 
 def test_at_the_cap_commands_are_refused_without_taking_the_number_and_nothing_is_evicted() -> None:
     group, who, probe = probed(limits=ApplierLimits(answers_stored_max=3))
-    records = [group.record(who, probe, Op.PUT, [b"k", b"%d" % at], type=PROBE, acknowledged=0)
-               for at in range(2)]
+    records = [
+        group.record(who, probe, Op.PUT, [b"k", b"%d" % at], type=PROBE, acknowledged=0) for at in range(2)
+    ]
     answers = group.entry(*records)
     full = group.record(who, probe, Op.PUT, [b"k", b"9"], type=PROBE, acknowledged=0)
     for _ in range(2):
@@ -338,8 +339,7 @@ def test_within_the_entry_that_ends_a_session_it_is_void_for_all_that_follows() 
     group, who, probe = probed()
     other = group.client("other")
     ended, lost = group.entry(
-        encode_expire(Expire(who.id, who.number)),
-        group.record(who, probe, Op.PUT, [b"k", b"v"], type=PROBE),
+        encode_expire(Expire(who.id, who.number)), group.record(who, probe, Op.PUT, [b"k", b"v"], type=PROBE)
     )
     assert ended is not None
     assert lost is not None

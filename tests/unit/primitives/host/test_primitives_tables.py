@@ -162,8 +162,12 @@ def test_a_sweep_counts_against_the_rows_of_a_command() -> None:
 
 
 @settings(max_examples=200, deadline=None)
-@given(st.lists(KEYS), st.lists(KEYS), st.lists(st.tuples(KEYS, st.none() | st.just(b"new")), max_size=6),
-       st.booleans())
+@given(
+    st.lists(KEYS),
+    st.lists(KEYS),
+    st.lists(st.tuples(KEYS, st.none() | st.just(b"new")), max_size=6),
+    st.booleans(),
+)
 def test_a_scan_sees_changes_ahead_of_it(
     stored: list[bytes], overlaid: list[bytes], changes: list[tuple[bytes, bytes | None]], reverse: bool
 ) -> None:

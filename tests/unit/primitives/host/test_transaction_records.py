@@ -58,7 +58,8 @@ class Slot:
         """All rows but those that count the group's revisions and the sessions' commands."""
         ids = [primitive.to_bytes() for primitive in self.ids.values()]
         return {
-            key: row for key, row in self.group.state().items()
+            key: row
+            for key, row in self.group.state().items()
             if any(id in key for id in ids) or key[14] == HostTable.TIMER
         }
 
@@ -123,7 +124,12 @@ def test_a_transaction_that_arrives_twice_is_applied_once() -> None:
     slot = Slot([17])
     add = Part(slot.ids[17].revision, 17, 2, PartKind.COMMAND, [5], b"")
     record = slot.group.record(
-        slot.session, CATALOG_ID, CatalogOp.TRANSACT, [], encode_parts([add, add]), type=Type.CATALOG,
+        slot.session,
+        CATALOG_ID,
+        CatalogOp.TRANSACT,
+        [],
+        encode_parts([add, add]),
+        type=Type.CATALOG,
         slot=slot.slot,
     )
     first = slot.group.one(record)

@@ -41,7 +41,19 @@ NODE = NodeId(1)
 
 def batch(count: int, body: bytes = b"") -> CommandBatch:
     return CommandBatch(
-        b"s" * 16, 1, SLOT, 1, 1, 0, PrimitiveId(SLOT, 9), 0, 17, 2, (), [[1]] * count, [body] * count  # type: ignore[arg-type]  # a number
+        b"s" * 16,
+        1,
+        SLOT,
+        1,
+        1,
+        0,
+        PrimitiveId(SLOT, 9),
+        0,
+        17,
+        2,
+        (),
+        [[1]] * count,
+        [body] * count,  # type: ignore[arg-type]  # a number
     )
 
 
@@ -177,13 +189,27 @@ def test_a_forwarded_batch_is_answered_under_its_request(leads: bool) -> None:
         engines.client_frame(node, 7, frame[4], frame[HEADER_BYTES:])
         engines.run(50)
         return next(
-            answer for frame in engines.to_clients[node, 7] if frame[4] == FrameKind.ANSWERS
-            for at, answer in decode_answers(frame[HEADER_BYTES:]) if at == request
+            answer
+            for frame in engines.to_clients[node, 7]
+            if frame[4] == FrameKind.ANSWERS
+            for at, answer in decode_answers(frame[HEADER_BYTES:])
+            if at == request
         )
 
     releases = CommandBatch(
-        caller.id, caller.number, SLOT, EPOCH, caller.sequence + 1, 0, lock, 0, LockMachine.TYPE,
-        Op.RELEASE, (), [[1], [2], [3]], [b""] * 3,
+        caller.id,
+        caller.number,
+        SLOT,
+        EPOCH,
+        caller.sequence + 1,
+        0,
+        lock,
+        0,
+        LockMachine.TYPE,
+        Op.RELEASE,
+        (),
+        [[1], [2], [3]],
+        [b""] * 3,
     )
     first = send(1, encode_batch(releases))
     parts = answers_of(first)

@@ -58,10 +58,26 @@ class Naming(Engines):
         (session,) = self.up[AMPLE].groups[group].applier.sessions
         sequence = self._last[slot] = self._last.get(slot, 0) + 1
         args, body = create_arguments("", name, CounterMachine.TYPE, 0, None)
-        self._send(group, encode_command(Command(
-            SESSION, session.number, slot, shard_map.epoch(slot), sequence, sequence - 1, CATALOG_ID, 0,
-            Type.CATALOG, CatalogOp.CREATE, (), args, body,
-        )))
+        self._send(
+            group,
+            encode_command(
+                Command(
+                    SESSION,
+                    session.number,
+                    slot,
+                    shard_map.epoch(slot),
+                    sequence,
+                    sequence - 1,
+                    CATALOG_ID,
+                    0,
+                    Type.CATALOG,
+                    CatalogOp.CREATE,
+                    (),
+                    args,
+                    body,
+                )
+            ),
+        )
         self.run(5)
 
     def look_up(self, node: NodeId, name: str) -> bytes:

@@ -29,7 +29,11 @@ def engine_with_a_client(clock: Clock) -> Engine:
     """A node without a cluster, to which a client is connected."""
     node = NodeId(1)
     engine = Engine(
-        node=node, boot_id=bytes(16), store=SimStore(Disk()), clock=clock, random=Random(1),
+        node=node,
+        boot_id=bytes(16),
+        store=SimStore(Disk()),
+        clock=clock,
+        random=Random(1),
         settings=EngineSettings(),
     )
     engine.start()
@@ -40,14 +44,22 @@ def engine_with_a_client(clock: Clock) -> Engine:
 @pytest.mark.parametrize(
     ("kind", "items"),
     [
-        (FrameKind.KEEPALIVE, [[], SESSION, []]), (FrameKind.KEEPALIVE, [{}, SESSION, [[1, 2]]]),
-        (FrameKind.KEEPALIVE, [-1, SESSION, []]), (FrameKind.KEEPALIVE, [1, "text", []]),
-        (FrameKind.KEEPALIVE, [1, [], [[1, 2]]]), (FrameKind.KEEPALIVE, [1, SESSION, [[[], 2]]]),
-        (FrameKind.KEEPALIVE, [1, SESSION, [[1, None]]]), (FrameKind.KEEPALIVE, [1, SESSION, [[1, 2, 3]]]),
-        (FrameKind.KEEPALIVE, [1, SESSION, {1: 2}]), (FrameKind.KEEPALIVE, [1, SESSION, [[True, 1.5]]]),
-        (FrameKind.KEEPALIVE, [1]), (FrameKind.STATUS_REQUEST, [[], True]),
-        (FrameKind.STATUS_REQUEST, [{}, False]), (FrameKind.STATUS_REQUEST, [1, 7]),
-        (FrameKind.STATUS_REQUEST, [None, True]), (FrameKind.STATUS_REQUEST, []),
+        (FrameKind.KEEPALIVE, [[], SESSION, []]),
+        (FrameKind.KEEPALIVE, [{}, SESSION, [[1, 2]]]),
+        (FrameKind.KEEPALIVE, [-1, SESSION, []]),
+        (FrameKind.KEEPALIVE, [1, "text", []]),
+        (FrameKind.KEEPALIVE, [1, [], [[1, 2]]]),
+        (FrameKind.KEEPALIVE, [1, SESSION, [[[], 2]]]),
+        (FrameKind.KEEPALIVE, [1, SESSION, [[1, None]]]),
+        (FrameKind.KEEPALIVE, [1, SESSION, [[1, 2, 3]]]),
+        (FrameKind.KEEPALIVE, [1, SESSION, {1: 2}]),
+        (FrameKind.KEEPALIVE, [1, SESSION, [[True, 1.5]]]),
+        (FrameKind.KEEPALIVE, [1]),
+        (FrameKind.STATUS_REQUEST, [[], True]),
+        (FrameKind.STATUS_REQUEST, [{}, False]),
+        (FrameKind.STATUS_REQUEST, [1, 7]),
+        (FrameKind.STATUS_REQUEST, [None, True]),
+        (FrameKind.STATUS_REQUEST, []),
     ],
     ids=repr,
 )

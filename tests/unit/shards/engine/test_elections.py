@@ -66,7 +66,9 @@ def test_the_loss_of_a_node_wakes_only_the_groups_that_it_led() -> None:
     nodes = at_rest()
     lost = NODES[2]
     others = [
-        (driver, driver.quiesced_since_ms) for node in NODES[:2] for driver in nodes.up[node].groups.values()
+        (driver, driver.quiesced_since_ms)
+        for node in NODES[:2]
+        for driver in nodes.up[node].groups.values()
         if driver.leader_node != lost
     ]
     nodes.crash(lost)

@@ -55,7 +55,9 @@ class Stage:
         self.batches = 0
         self.settled = 0
         writer: Any = SimpleNamespace(
-            batch=lambda: SimpleNamespace(is_empty=False), write=self._write, sync_last=self._sync_last,
+            batch=lambda: SimpleNamespace(is_empty=False),
+            write=self._write,
+            sync_last=self._sync_last,
             log_times=LogTimes(MemoryNotes(), b""),
         )
         context: Any = SimpleNamespace(

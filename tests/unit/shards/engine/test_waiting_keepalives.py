@@ -25,7 +25,8 @@ class Holders(Engines):
 
     def confirmed(self):
         return {
-            connection for (_, connection), frames in self.to_clients.items()
+            connection
+            for (_, connection), frames in self.to_clients.items()
             if decode_control(frames[0][HEADER_BYTES:])[0][1]
         }
 

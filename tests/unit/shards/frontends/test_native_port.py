@@ -104,9 +104,7 @@ class Client(FrameStream):
 
 
 class Rig:
-    def __init__(
-        self, server: ClientServer, engine: FakeEngine, port: int, stop: Callable[[], None]
-    ) -> None:
+    def __init__(self, server: ClientServer, engine: FakeEngine, port: int, stop: Callable[[], None]) -> None:
         self.server, self.engine, self.port, self.stop = server, engine, port, stop
         self.clients: list[Client] = []
 
@@ -125,17 +123,29 @@ Serving = Callable[..., AbstractAsyncContextManager[Rig]]
 
 @asynccontextmanager
 async def _serving(
-    poller: SystemPoller | None, *, clients_max: int = 10, handshake_s: float = 2 * GUARD_S,
-    capabilities: Capabilities = CAPABILITIES, per_address_max: int | None = None,
-    per_user_max: int | None = None, audit: Audit | None = None, unread_s: float = 2 * GUARD_S,
+    poller: SystemPoller | None,
+    *,
+    clients_max: int = 10,
+    handshake_s: float = 2 * GUARD_S,
+    capabilities: Capabilities = CAPABILITIES,
+    per_address_max: int | None = None,
+    per_user_max: int | None = None,
+    audit: Audit | None = None,
+    unread_s: float = 2 * GUARD_S,
     access: Callable[[], Access] = lambda: NO_ACCESS,
 ) -> AsyncIterator[Rig]:
     engine = FakeEngine()
     gate = Gate(access, news=ClusterNews(engine.propose, engine.wake, lambda: USUAL), audit=audit)
     door = Door(gate, "this node", ClientLimits(clients_max, per_address_max, per_user_max), handshake_s)
     server = ClientServer(
-        engine, door, node=NodeId(2), boot_id=BOOT_ID, wake=engine.wake, capabilities=capabilities,
-        unread_s=unread_s, poller=poller,
+        engine,
+        door,
+        node=NodeId(2),
+        boot_id=BOOT_ID,
+        wake=engine.wake,
+        capabilities=capabilities,
+        unread_s=unread_s,
+        poller=poller,
     )
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     scope = trio.CancelScope()

@@ -26,12 +26,19 @@ class Place:
     def __init__(self, tmp_path: Path) -> None:
         port = free_port(4)
         self.founder = quorate.ReplicaConfig(
-            name="n2", data=tmp_path / "n2", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
+            name="n2",
+            data=tmp_path / "n2",
+            listen=f"127.0.0.1:{port}",
+            peer=f"127.0.0.1:{port + 100}",
             groups=2,
         )
         self.joiner = quorate.ReplicaConfig(
-            name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port + 1}", peer=f"127.0.0.1:{port + 101}",
-            join=f"127.0.0.1:{port + 102},127.0.0.1:{port + 100}", labels={"zone": "a"},
+            name="n1",
+            data=tmp_path / "n1",
+            listen=f"127.0.0.1:{port + 1}",
+            peer=f"127.0.0.1:{port + 101}",
+            join=f"127.0.0.1:{port + 102},127.0.0.1:{port + 100}",
+            labels={"zone": "a"},
         )
         self.other_peer = f"127.0.0.1:{port + 103}"
 
@@ -67,7 +74,7 @@ async def nodes(client: quorate.Client) -> dict[str, tuple[Any, ...]]:
 
 @pytest.mark.cluster
 async def test_a_node_joins_and_comes_back_at_another_address_without_being_told_the_cluster(
-    place: Place
+    place: Place,
 ) -> None:
     async with running(place.joiner) as client:
         assert await client.counter("c").increment() == 1

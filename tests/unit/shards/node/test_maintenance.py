@@ -33,7 +33,7 @@ from tests.helpers.by_snapshot import Engines
 
 
 async def test_clients_wait_for_another_node_only_if_one_could_take_over_from_a_full_one(
-    autojump_clock: trio.testing.MockClock
+    autojump_clock: trio.testing.MockClock,
 ) -> None:
     engines = Engines()
     engines.run(8000)
@@ -85,7 +85,10 @@ def of_another_ca(folder: Path) -> None:
     ],
 )
 async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
-    tmp_path: Path, spoil: Callable[[Path], None], reason: str, autojump_clock: trio.testing.MockClock,
+    tmp_path: Path,
+    spoil: Callable[[Path], None],
+    reason: str,
+    autojump_clock: trio.testing.MockClock,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     create_ca(tmp_path, 100)

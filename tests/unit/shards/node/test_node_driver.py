@@ -110,13 +110,21 @@ class Rig:
 
 async def test_every_effect_is_carried_out(autojump_clock: trio.testing.MockClock) -> None:
     rig = Rig()
-    rig.engine.effects.append(Effects(
-        peers={NodeId(2): [(1, b"x")]}, clients={7: [b"f", b"g"]}, close=[7],
-        bad_peers=[(NodeId(1), "garbage")], sync_round=5,
-    ))
+    rig.engine.effects.append(
+        Effects(
+            peers={NodeId(2): [(1, b"x")]},
+            clients={7: [b"f", b"g"]},
+            close=[7],
+            bad_peers=[(NodeId(1), "garbage")],
+            sync_round=5,
+        )
+    )
     async with rig.running():
         assert rig.said.all == [
-            ("peer", "b", (1, b"x")), ("sync", 5), ("client", 7, b"f", b"g"), ("finish", 7),
+            ("peer", "b", (1, b"x")),
+            ("sync", 5),
+            ("client", 7, b"f", b"g"),
+            ("finish", 7),
             ("drop", "a", "garbage"),
         ]
 
@@ -130,7 +138,11 @@ async def test_messages_and_syncs_do_not_wait_for_the_end_of_the_round(
     rig.engine.between = lambda: rig.said.all.append(("applied",))
     async with rig.running():
         assert rig.said.all == [
-            ("peer", "b", (1, b"x")), ("sync", 5), ("applied",), ("sync", 6), ("client", 7, b"f"),
+            ("peer", "b", (1, b"x")),
+            ("sync", 5),
+            ("applied",),
+            ("sync", 6),
+            ("client", 7, b"f"),
         ]
 
 
@@ -229,9 +241,7 @@ async def test_readiness_is_reported_once(autojump_clock: trio.testing.MockClock
         assert rig.readies == 1
 
 
-async def test_wake_ups_during_a_sync_wait_for_its_end(
-    autojump_clock: trio.testing.MockClock,
-) -> None:
+async def test_wake_ups_during_a_sync_wait_for_its_end(autojump_clock: trio.testing.MockClock) -> None:
     async with Rig().running() as rig:
         rig.engine.effects.append(Effects(sync_round=3))
         rig.waker.wake()
@@ -248,9 +258,7 @@ async def test_wake_ups_during_a_sync_wait_for_its_end(
         assert len(rig.engine.rounds) == before + 2
 
 
-async def test_a_slow_sync_delays_a_round_for_a_limited_time(
-    autojump_clock: trio.testing.MockClock,
-) -> None:
+async def test_a_slow_sync_delays_a_round_for_a_limited_time(autojump_clock: trio.testing.MockClock) -> None:
     async with Rig().running() as rig:
         rig.engine.effects.append(Effects(sync_round=3))
         rig.waker.wake()

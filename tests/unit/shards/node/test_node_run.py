@@ -38,8 +38,15 @@ async def a_port() -> int:
 async def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
     peer, client = ("127.0.0.1", await a_port()), ("127.0.0.1", await a_port())
     return NodeConfig(
-        name="n1", data=tmp_path / "n1", listen=client, peer=peer, advertise=client, cluster={"n1": peer},
-        groups=groups, replicas=1, engine=EngineSettings(tick_ms=5),
+        name="n1",
+        data=tmp_path / "n1",
+        listen=client,
+        peer=peer,
+        advertise=client,
+        cluster={"n1": peer},
+        groups=groups,
+        replicas=1,
+        engine=EngineSettings(tick_ms=5),
     )
 
 
@@ -99,7 +106,9 @@ async def test_a_single_node_is_the_same_cluster_after_a_restart(tmp_path: Path)
     async with running(config):
         again = await the_map(config)
         assert (again.cluster_id, again.salt, again.version) == (
-            founded.cluster_id, founded.salt, founded.version,
+            founded.cluster_id,
+            founded.salt,
+            founded.version,
         )
 
 

@@ -39,8 +39,14 @@ def configs(folder: Path, count: int, *, uses_tls: bool) -> list[NodeConfig]:
             create_node(folder, name, (), 1)
     return [
         NodeConfig(
-            name=name, data=folder / name, listen=(HOST, port + at), peer=peer, advertise=(HOST, port + at),
-            cluster=cluster, groups=1, owns_process=False,
+            name=name,
+            data=folder / name,
+            listen=(HOST, port + at),
+            peer=peer,
+            advertise=(HOST, port + at),
+            cluster=cluster,
+            groups=1,
+            owns_process=False,
             tls=files(folder, name) if uses_tls else None,
         )
         for at, (name, peer) in enumerate(cluster.items())

@@ -59,7 +59,9 @@ async def accepted(call: Callable[[], Awaitable[Any]]) -> Any:
 @pytest.mark.usefixtures("counts_soon")
 async def test_a_namespace_at_its_quota_takes_no_new_keys_until_some_are_removed(tmp_path: Path) -> None:
     async with (
-        one_node(tmp_path) as replica, replica.client(namespace="shop") as shop, replica.client() as others
+        one_node(tmp_path) as replica,
+        replica.client(namespace="shop") as shop,
+        replica.client() as others,
     ):
         carts = shop.map("carts")
         await shop.counter("visits").increment()
@@ -86,7 +88,8 @@ async def test_locks_and_elections_need_no_quota(tmp_path: Path) -> None:
 
         async def use(name: str) -> None:
             async with (
-                shop.lock(f"lock {name}"), shop.read_write_lock(f"prices {name}").write(),
+                shop.lock(f"lock {name}"),
+                shop.read_write_lock(f"prices {name}").write(),
                 shop.election(f"election {name}").campaign(),
             ):
                 pass
@@ -104,7 +107,9 @@ async def test_locks_and_elections_need_no_quota(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("counts_soon")
 async def test_a_namespace_at_its_quota_of_bytes_takes_nothing_new(tmp_path: Path) -> None:
     async with (
-        one_node(tmp_path) as replica, replica.client(namespace="shop") as shop, replica.client() as others
+        one_node(tmp_path) as replica,
+        replica.client(namespace="shop") as shop,
+        replica.client() as others,
     ):
         carts, space = shop.map("carts"), shop.kv("orders")
         await space.put("first", "x" * 5000)
@@ -299,7 +304,8 @@ async def test_a_quota_of_watches_refuses_new_ones_until_some_end(tmp_path: Path
 async def test_metrics_tell_how_near_quotas_are_and_name_no_namespace(tmp_path: Path) -> None:
     port = free_port(1)
     async with (
-        one_node(tmp_path, admin=f"127.0.0.1:{port}") as replica, replica.client(namespace="shop") as shop
+        one_node(tmp_path, admin=f"127.0.0.1:{port}") as replica,
+        replica.client(namespace="shop") as shop,
     ):
         for number in range(15):
             await shop.map("carts").put(number, 1)

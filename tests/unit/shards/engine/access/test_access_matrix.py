@@ -111,12 +111,25 @@ QUERIES: Final = {
 }
 """They need the right to read."""
 OF_NAMES: Final = {
-    "CREATE": WRITE, "DELETE": ADMIN, "LOOKUP": READ, "LOOKUP_ID": READ, "NAME": READ, "LIST": READ
+    "CREATE": WRITE,
+    "DELETE": ADMIN,
+    "LOOKUP": READ,
+    "LOOKUP_ID": READ,
+    "NAME": READ,
+    "LIST": READ,
 }
 OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN", "ATTEND", "LET_GO"}
 """They concern the client's own session only, and need no right. Only ATTEND needs that to write."""
 FRAMES: Final = {
-    "OPS", "MAP_REQUEST", "KEEPALIVE", "STATUS_REQUEST", "WATCH", "CREDIT", "UNWATCH", "ADMIN", "TRACES",
+    "OPS",
+    "MAP_REQUEST",
+    "KEEPALIVE",
+    "STATUS_REQUEST",
+    "WATCH",
+    "CREDIT",
+    "UNWATCH",
+    "ADMIN",
+    "TRACES",
 }
 """Those that clients may send. MAP_REQUEST, KEEPALIVE and TRACES are for every user, CREDIT and UNWATCH for
 watches that have begun."""
@@ -126,11 +139,42 @@ ADMINISTRATION: Final = {
     ),
     **dict.fromkeys(
         (
-            "report", "upgrade", "pause", "rebalance", "member-remove", "member-replace", "spare-after",
-            "group-add", "group-remove", "group-split", "slot-move", "group-transfer", "sessions", "session",
-            "session-holds", "session-end", "backup", "access", "access-switch", "user-set", "user-remove",
-            "role-set", "role-remove", "token-add", "token-revoke", "clients", "contended", "held",
-            "claims", "use", "quota-set", "limits-set", "busiest", "timing", "leader-zone", "view",
+            "report",
+            "upgrade",
+            "pause",
+            "rebalance",
+            "member-remove",
+            "member-replace",
+            "spare-after",
+            "group-add",
+            "group-remove",
+            "group-split",
+            "slot-move",
+            "group-transfer",
+            "sessions",
+            "session",
+            "session-holds",
+            "session-end",
+            "backup",
+            "access",
+            "access-switch",
+            "user-set",
+            "user-remove",
+            "role-set",
+            "role-remove",
+            "token-add",
+            "token-revoke",
+            "clients",
+            "contended",
+            "held",
+            "claims",
+            "use",
+            "quota-set",
+            "limits-set",
+            "busiest",
+            "timing",
+            "leader-zone",
+            "view",
         ),
         ADMIN,
     ),
@@ -169,9 +213,10 @@ def test_the_tables_name_every_operation() -> None:
     assert {KIND_NAMES[kind] for kind in allowed} == FRAMES
 
 
-@pytest.mark.parametrize(("user", "code"), [
-    ("nobody", Code.UNKNOWN_PRIMITIVE), ("reader", Code.DENIED), ("writer", Code.BAD_REQUEST),
-])
+@pytest.mark.parametrize(
+    ("user", "code"),
+    [("nobody", Code.UNKNOWN_PRIMITIVE), ("reader", Code.DENIED), ("writer", Code.BAD_REQUEST)],
+)
 def test_only_a_writer_learns_of_a_deletion_by_attending(users: Users, user: str, code: int) -> None:
     users.enter(user)
     primitive = next(iter(users.primitives.values()))
@@ -237,8 +282,12 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
     type_, primitive = next(iter(users.primitives.items()))
     name, users.slot = users.name(f"of {type_}")
     arguments: dict[str, list[Any]] = {
-        "CREATE": ["", name, type_, 0], "DELETE": ["", name, type_, 0], "LOOKUP": ["", name],
-        "LOOKUP_ID": [primitive.revision], "NAME": [primitive.revision], "LIST": ["", "", "", 100, 0],
+        "CREATE": ["", name, type_, 0],
+        "DELETE": ["", name, type_, 0],
+        "LOOKUP": ["", name],
+        "LOOKUP_ID": [primitive.revision],
+        "NAME": [primitive.revision],
+        "LIST": ["", "", "", 100, 0],
     }
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
@@ -258,8 +307,16 @@ def test_a_listing_has_only_what_the_user_may_read(users: Users) -> None:
     shown, _ = users.name(f"of {type_}")
     users.log(role_record("some", [Grant(READ, "", ANY_TYPE, shown, False)]), user_record("some", ["some"]))
     query = Query(
-        SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0,
-        ["", "", "", 1000, 0], b"",
+        SlotId(GROUP_SLOT),
+        0,
+        CATALOG_ID,
+        0,
+        Type.CATALOG,
+        CatalogOp.LIST,
+        Read.LINEARIZABLE,
+        0,
+        ["", "", "", 1000, 0],
+        b"",
     )
     seen = {}
     for user in ("some", "root"):
@@ -291,8 +348,11 @@ def test_watches_of_every_type_need_the_right_to_read(users: Users, user: str) -
 def test_operating_the_cluster_needs_rights_for_everything(users: Users, user: str) -> None:
     admin = users.node.engine._serving._admin
     known = {
-        *admin._of_groups.operations, *admin._of_cluster.operations, *admin._observation.of_groups,
-        *admin._observation.of_nodes, *admin._observation.of_this_node,
+        *admin._of_groups.operations,
+        *admin._of_cluster.operations,
+        *admin._observation.of_groups,
+        *admin._observation.of_nodes,
+        *admin._observation.of_this_node,
     }
     assert known == ADMINISTRATION.keys()
     right = {"monitor": READ, "root": ADMIN}.get(user, Right.NONE)

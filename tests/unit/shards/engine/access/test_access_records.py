@@ -74,11 +74,17 @@ def test_other_records_leave_the_object_with_the_rights_as_it_is() -> None:
     assert machine is cluster.machine
 
 
-@pytest.mark.parametrize(("namespace", "type_", "name", "right"), [
-    ("shop", MAP, "orders-1", Right.WRITE), ("shop", MAP, "orders-", Right.WRITE),
-    ("shop", MAP, "orders", Right.NONE), ("shop", LOCK, "orders-1", Right.NONE),
-    ("shop2", MAP, "orders-1", Right.NONE), ("", MAP, "orders-1", Right.NONE),
-])
+@pytest.mark.parametrize(
+    ("namespace", "type_", "name", "right"),
+    [
+        ("shop", MAP, "orders-1", Right.WRITE),
+        ("shop", MAP, "orders-", Right.WRITE),
+        ("shop", MAP, "orders", Right.NONE),
+        ("shop", LOCK, "orders-1", Right.NONE),
+        ("shop2", MAP, "orders-1", Right.NONE),
+        ("", MAP, "orders-1", Right.NONE),
+    ],
+)
 def test_a_grant_covers_its_namespace_type_and_prefix_only(
     namespace: str, type_: int, name: str, right: int
 ) -> None:

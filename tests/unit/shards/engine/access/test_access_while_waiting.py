@@ -73,10 +73,15 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
     monkeypatch.setattr(engine._serving.access, "_route", note)
     held = Held(users, NodePart.ACCESS)
     known = list(operations())
-    users.frame(FrameKind.OPS, encode_requests([
-        (at, FAR, users.record(type_, users.far[type_], op, is_query=is_query))
-        for at, (type_, op, is_query, _) in enumerate(known)
-    ])[HEADER_BYTES:])
+    users.frame(
+        FrameKind.OPS,
+        encode_requests(
+            [
+                (at, FAR, users.record(type_, users.far[type_], op, is_query=is_query))
+                for at, (type_, op, is_query, _) in enumerate(known)
+            ]
+        )[HEADER_BYTES:],
+    )
     for type_, (slot, revision) in users.far.items():
         request = WatchRequest(type_, FAR, slot, 1, slot, revision, 0, type_, FROM_NOW, 0, b"", 99)
         users.frame(FrameKind.WATCH, encode_watch(request)[HEADER_BYTES:])
@@ -93,7 +98,8 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
     held.release()
     answers = {
         at: decode_answer(answer).code
-        for frame in users.received if frame[4] == FrameKind.ANSWERS
+        for frame in users.received
+        if frame[4] == FrameKind.ANSWERS
         for at, answer in decode_answers(frame[HEADER_BYTES:])
     }
     ended = [frame for frame in users.received if frame[4] == FrameKind.WATCH_ENDED]

@@ -78,8 +78,16 @@ def test_no_page_of_a_listing_tells_a_name_that_the_user_may_not_read(
     visible, after, seen = users.name(f"of {MAP}")[0], "", []
     while True:
         query = Query(
-            SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0,
-            ["", "", after, rows, 0], b"",
+            SlotId(GROUP_SLOT),
+            0,
+            CATALOG_ID,
+            0,
+            Type.CATALOG,
+            CatalogOp.LIST,
+            Read.LINEARIZABLE,
+            0,
+            ["", "", after, rows, 0],
+            b"",
         )
         [answer] = users.ask([encode_query(query)])
         listed, after = decode_listed(answer.result)

@@ -57,10 +57,13 @@ class Stage(Led):
         self.driver.leadership.nodes[2] = OTHER
         forwarding = self.forwarding = Forwarding(bytes(16))
         forwarding.connected_peers[OTHER] = b"boot"
-        cluster: Any = SimpleNamespace(state=None, shard_map=SimpleNamespace(
-            groups={1: None, 7: SimpleNamespace(replicas=((9, OTHER),))},
-            nodes={OTHER: SimpleNamespace(name="n2")},
-        ))
+        cluster: Any = SimpleNamespace(
+            state=None,
+            shard_map=SimpleNamespace(
+                groups={1: None, 7: SimpleNamespace(replicas=((9, OTHER),))},
+                nodes={OTHER: SimpleNamespace(name="n2")},
+            ),
+        )
         here = Groups()
         here.all[GroupId(1)] = self.driver
         unused: Any = None
@@ -69,12 +72,27 @@ class Stage(Led):
         audited = AuditedRequests(cluster, self)
         under_way = UnderWay(NODE, bytes(16), outbox.client, outbox.peer, outbox.alarm, audited.answered)
         self.admin = Administration(
-            NODE, cluster, here, up, routing.next_nodes, unused, lambda guard, operation: None,
-            audited.begin, under_way,
+            NODE,
+            cluster,
+            here,
+            up,
+            routing.next_nodes,
+            unused,
+            lambda guard, operation: None,
+            audited.begin,
+            under_way,
             GroupAdministration(NODE, here.touch, outbox, unused, under_way.wait, under_way.reply),
             ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}, lambda: None),
             Observation(
-                cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused, connected_peers=(),
+                cluster,
+                here.all,
+                bytes(16),
+                unused,
+                NoProcess(),
+                unused,
+                unused,
+                unused,
+                connected_peers=(),
                 note_cut=unused,
             ),
         )
@@ -111,7 +129,9 @@ class Stage(Led):
         effects = self.outbox.take()
         self.peers = [
             (node, kind, unpack(payload))
-            for node, sent in effects.peers.items() for _, data in sent for kind, payload in sections(data)
+            for node, sent in effects.peers.items()
+            for _, data in sent
+            for kind, payload in sections(data)
         ]
         replies = []
         for frame in effects.clients.get(CLIENT, []):
@@ -132,8 +152,16 @@ def test_a_malformed_frame_closes_the_clients_connection(request_: list[Any]) ->
 def test_invalid_requests_are_refused_with_a_reason() -> None:
     stage = Stage()
     wrong: list[list[Any]] = [
-        ["dance", 1], ["group"], ["group", "1"], ["group", 99], ["group-transfer", 1], ["sessions", 1],
-        ["group-transfer", 1, 9], ["session", 1, "id"], ["session-end", 1], ["sessions", 1, None],
+        ["dance", 1],
+        ["group"],
+        ["group", "1"],
+        ["group", 99],
+        ["group-transfer", 1],
+        ["sessions", 1],
+        ["group-transfer", 1, 9],
+        ["session", 1, "id"],
+        ["session-end", 1],
+        ["sessions", 1, None],
     ]
     for number, request in enumerate(wrong):
         stage.ask(number, *request)
@@ -224,7 +252,8 @@ def test_a_request_is_forwarded_and_fails_without_a_reply_in_time() -> None:
     stage.ask(2, "group", 7)
     assert stage.replies() == []
     assert [(node, kind, rest[1:]) for node, kind, rest in stage.peers] == [
-        (OTHER, SectionKind.ADMIN, ["group", 1]), (OTHER, SectionKind.ADMIN, ["group", 7]),
+        (OTHER, SectionKind.ADMIN, ["group", 1]),
+        (OTHER, SectionKind.ADMIN, ["group", 7]),
     ]
     stage.admin.replied(0, OTHER, pack([stage.peers[0][2][0], Code.OK, "", encode_value({"group": 1})]))
     assert stage.replies() == [(1, Code.OK, "", {"group": 1})]
@@ -243,7 +272,9 @@ def test_a_node_serves_forwarded_requests_only_for_groups_that_it_leads() -> Non
     assert stage.replies() == []
     assert [(node, kind) for node, kind, _ in stage.peers] == [(OTHER, SectionKind.ADMIN_REPLY)] * 3
     assert sorted(rest[:2] for _, _, rest in stage.peers) == [
-        [7, Code.OK], [8, Code.UNAVAILABLE], [9, Code.BAD_REQUEST],
+        [7, Code.OK],
+        [8, Code.UNAVAILABLE],
+        [9, Code.BAD_REQUEST],
     ]
 
 

@@ -88,9 +88,14 @@ def test_a_removal_can_be_cancelled() -> None:
 def test_a_removal_cannot_be_cancelled_once_the_node_has_left_group_0() -> None:
     engines = Administered(4, groups=4, balanced=True)
     engines.ask(1, "member-remove", 4, False)
-    engines.run_until(lambda: not any(
-        one.node == 4 and one.role != ReplicaRole.LEAVING for one in engines.state.placements[SYSTEM_GROUP]
-    ))
+    engines.run_until(
+        lambda: (
+            not any(
+                one.node == 4 and one.role != ReplicaRole.LEAVING
+                for one in engines.state.placements[SYSTEM_GROUP]
+            )
+        )
+    )
     assert 4 in engines.state.members
     assert "n4 has left already" in engines.ask(1, "member-remove", 4, True)
     engines.run_until(lambda: 4 not in engines.state.members)
@@ -100,9 +105,14 @@ def test_a_removal_cannot_be_cancelled_once_the_node_has_left_group_0() -> None:
 def test_a_removal_goes_on_if_its_cancellation_crossed_the_departure_from_group_0() -> None:
     engines = Administered(4, groups=4, balanced=True)
     engines.ask(1, "member-remove", 4, False)
-    engines.run_until(lambda: not any(
-        one.node == 4 and one.role != ReplicaRole.LEAVING for one in engines.state.placements[SYSTEM_GROUP]
-    ))
+    engines.run_until(
+        lambda: (
+            not any(
+                one.node == 4 and one.role != ReplicaRole.LEAVING
+                for one in engines.state.placements[SYSTEM_GROUP]
+            )
+        )
+    )
     member = engines.state.members[NodeId(4)]
     engines.log(member_record(member, member._replace(state=NodeState.ACTIVE)))
     assert engines.state.members[NodeId(4)].state == NodeState.ACTIVE
@@ -150,7 +160,8 @@ def test_a_node_that_groups_need_is_given_up_only_if_the_loss_is_accepted() -> N
     engines.crash(5)
     engines.run(1000)
     needed = [
-        group for group, replicas in sorted(placed.items())
+        group
+        for group, replicas in sorted(placed.items())
         if group != SYSTEM_GROUP and {4, 5} <= {one.node for one in replicas}
     ]
     assert needed
@@ -206,6 +217,8 @@ def test_a_node_stays_if_the_others_would_have_no_quorum() -> None:
     engines.run(2000)
     assert "n3 cannot be reached: without n2" in engines.ask(1, "member-remove", 2, False)
     assert engines.state.members[NodeId(2)].state == NodeState.ACTIVE
+
+
 def test_an_emptied_group_disappears_once_its_slots_have_moved() -> None:
     engines = Administered(3, groups=2, balanced=True)
     assert engines.ask(1, "group-add", 1) == {"groups": [3]}
@@ -217,5 +230,3 @@ def test_an_emptied_group_disappears_once_its_slots_have_moved() -> None:
     before = engines.state
     assert engines.ask(2, "group-remove", 1, 3) == {"groups": [3], "target": 1}  # repeated
     assert engines.state == before
-
-

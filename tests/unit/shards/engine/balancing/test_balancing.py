@@ -39,9 +39,7 @@ def founded(
             PlacedReplica(ReplicaId(next_replica + at), node) for at, node in enumerate(chosen)
         )
         next_replica += len(chosen)
-    members = {
-        node: Member(node, labels=(("zone", f"z{node % zones}"),) if zones else ()) for node in ids
-    }
+    members = {node: Member(node, labels=(("zone", f"z{node % zones}"),) if zones else ()) for node in ids}
     owners = rebalance([None] * SLOTS, [GroupId(group) for group in range(1, groups + 1)])
     shard_map = ShardMap(1, b"c" * 16, b"salt", infos, {}, owners, [1] * SLOTS)
     settings = {"leaders": "together"} if together else {}
@@ -62,8 +60,10 @@ def joined(state: ClusterState, count: int, /, **fields: object) -> ClusterState
         learner = PlacedReplica(ReplicaId(state.next_replica), node, ReplicaRole.LEARNER)
         system = (*state.placements[SYSTEM_GROUP], learner)
         state = state._replace(
-            shard_map=shard_map, members={**state.members, node: Member(node, **fields)},  # type: ignore[arg-type]
-            placements={**state.placements, SYSTEM_GROUP: system}, next_replica=state.next_replica + 1,
+            shard_map=shard_map,
+            members={**state.members, node: Member(node, **fields)},  # type: ignore[arg-type]
+            placements={**state.placements, SYSTEM_GROUP: system},
+            next_replica=state.next_replica + 1,
         )
     return state
 

@@ -28,7 +28,9 @@ def test_a_leader_may_be_silent_for_the_election_timeout_and_no_longer_than_twic
     engines = Administered(3, groups=2)
     before = terms(engines)
     assert engines.ask(2, "timing", 4000, 1000) == {
-        "election_s": 4, "heartbeat_s": 1, "session_timeout_min_s": 16,
+        "election_s": 4,
+        "heartbeat_s": 1,
+        "session_timeout_min_s": 16,
     }
     engines.run(10_000)
     assert terms(engines) == before

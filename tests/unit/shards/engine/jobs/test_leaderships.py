@@ -11,7 +11,9 @@ from tests.helpers.by_snapshot import GROUP, Engines
 def leading(engines: Engines) -> dict[int, int]:
     """The leader's node of each group."""
     return {
-        group: node for node, engine in engines.up.items() for group, driver in engine.groups.items()
+        group: node
+        for node, engine in engines.up.items()
+        for group, driver in engine.groups.items()
         if driver.leads
     }
 

@@ -51,9 +51,9 @@ GROUP, NODE, SLOT, SESSION = GroupId(1), NodeId(1), SlotId(7), b"s" * 16
 
 def a_semaphore() -> bytes:
     args, body = create_arguments("", "later", SemaphoreMachine.TYPE, 0, None)
-    return encode_command(Command(
-        SESSION, 1, SLOT, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.CREATE, (), args, body
-    ))
+    return encode_command(
+        Command(SESSION, 1, SLOT, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.CREATE, (), args, body)
+    )
 
 
 class Follower:
@@ -63,9 +63,7 @@ class Follower:
         self.levels = Levels(1, 1)
         self.applier = Applier(GROUP, MemoryRows(), machines(), levels=self.levels)
         self.applier.initialize([SLOT])
-        stored = StoredReplica(
-            ReplicaIdentity(GROUP, ReplicaId(1)), Membership(()), HardState(), Index(0), 1
-        )
+        stored = StoredReplica(ReplicaIdentity(GROUP, ReplicaId(1)), Membership(()), HardState(), Index(0), 1)
         store: Any = SimpleNamespace()
         self.applying = Applying(stored, self.applier, LeaderLeases(), store, None, self.levels)
         self.system = SimpleNamespace(applying=SimpleNamespace(revision=5))

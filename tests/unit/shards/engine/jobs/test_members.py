@@ -337,9 +337,16 @@ def test_a_learner_votes_when_asked_since_it_may_have_been_promoted() -> None:
     engines.run(2000)
     assert learner.role == Role.FOLLOWER, "a learner does not stand for election"
     last = learner.status()
-    learner.step(Message(
-        MessageKind.VOTE, ReplicaId(1), learner.id, Term(last.term + 1), index=last.last, log_term=last.term,
-    ))
+    learner.step(
+        Message(
+            MessageKind.VOTE,
+            ReplicaId(1),
+            learner.id,
+            Term(last.term + 1),
+            index=last.last,
+            log_term=last.term,
+        )
+    )
     assert learner.vote == 1
 
 

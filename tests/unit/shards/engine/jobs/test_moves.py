@@ -107,9 +107,9 @@ def test_the_names_of_a_group_are_not_listed_while_some_of_its_slots_are_frozen(
     Counting(stage, slot)
     leader = stage.up[leader_of(stage, A)].groups[A]
     args = ["", "", "", 100, 0]
-    query = encode_query(Query(
-        GROUP_SLOT, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0, args, b""
-    ))
+    query = encode_query(
+        Query(GROUP_SLOT, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0, args, b"")
+    )
     listed: list[int] = []
 
     def take(answer: Answer) -> None:
@@ -204,7 +204,8 @@ def test_a_source_leader_that_does_not_know_the_move_yet_waits(monkeypatch: pyte
     placement, refresh = stage.up[new].placement, Placement.refresh
     lags = True
     monkeypatch.setattr(
-        Placement, "refresh",
+        Placement,
+        "refresh",
         lambda self, system: refresh(self, system) if self is not placement or not lags else False,
     )
     stage.begin_move(A, B, [slot])

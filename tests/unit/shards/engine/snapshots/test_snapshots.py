@@ -293,13 +293,21 @@ def test_a_leader_keeps_the_entries_after_a_snapshot_that_is_being_sent() -> Non
 @pytest.mark.interpreted
 def test_every_part_is_decoded_as_it_was_encoded() -> None:
     message = Message(
-        MessageKind.SNAPSHOT, ReplicaId(4), ReplicaId(5), Term(6), index=Index(7), log_term=Term(8),
-        context=9, hint=Index(10),
+        MessageKind.SNAPSHOT,
+        ReplicaId(4),
+        ReplicaId(5),
+        Term(6),
+        index=Index(7),
+        log_term=Term(8),
+        context=9,
+        hint=Index(10),
     )
     members = Membership((ReplicaId(5),), (ReplicaId(1),), (ReplicaId(2),), (ReplicaId(3),))
     rows = [(b"a", b""), (b"", b"b" * 300)]
     for part in (
-        encode_head(members), b"\1" + b"".join(encode_row(*row) for row in rows), encode_end(2, b"d" * 16)
+        encode_head(members),
+        b"\1" + b"".join(encode_row(*row) for row in rows),
+        encode_end(2, b"d" * 16),
     ):
         group, found, same = decode_snapshot(encode_snapshot(GROUP, message, part)[5:])
         assert (group, same) == (GROUP, part)

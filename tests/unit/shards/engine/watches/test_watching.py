@@ -99,7 +99,9 @@ def test_replaced_values_are_sent_on_request() -> None:
     stage.rounds()
     for client in clients:
         assert [(event.kind, event.value, event.previous) for event in client.events[1]] == [
-            (EventKind.PUT, b"two", b"one"), (EventKind.PUT, b"x", None), (EventKind.REMOVED, b"", b"two"),
+            (EventKind.PUT, b"two", b"one"),
+            (EventKind.PUT, b"x", None),
+            (EventKind.REMOVED, b"", b"two"),
         ]
     assert [event.previous for event in clients[0].events[2]] == [None, None, None]
 
@@ -238,9 +240,7 @@ def test_a_position_that_left_the_history_is_refused_and_the_next_one_accepted()
 def test_a_position_at_the_history_s_beginning_is_accepted_within_a_revision() -> None:
     stage = Stage(history=HistoryLimits(events_max=20))
     args = [0, *(part for n in range(30) for part in (number(n), 1))]
-    at = stage.session.send(
-        stage.slot, stage.primitive, 0, MapMachine.TYPE, Op.PUT_MANY, args, b"v" * 30
-    )
+    at = stage.session.send(stage.slot, stage.primitive, 0, MapMachine.TYPE, Op.PUT_MANY, args, b"v" * 30)
     revision = int(stage.session.answers[stage.slot, at].revision)
     stage.group.settle()
     history = stage.group.applier.history(stage.slot, stage.primitive, 0)

@@ -221,10 +221,16 @@ async def test_a_malformed_message_ends_only_its_stream_and_is_no_fault_of_the_n
 @pytest.mark.parametrize(
     ("kind", "fields", "entries"),
     [
-        ("Range", {"key": b"a"}, 1), ("Range", PREFIX, ANY), ("Range", {**PREFIX, "limit": -1}, ANY),
-        ("Range", {**PREFIX, "limit": 3}, 3), ("Range", {**PREFIX, "count_only": True}, 0),
-        ("Put", {"key": b"a"}, 0), ("Put", {"prev_kv": True}, 1), ("DeleteRange", PREFIX, 0),
-        ("DeleteRange", {**PREFIX, "prev_kv": True}, ANY), ("Lock", {"name": b"a"}, 0),
+        ("Range", {"key": b"a"}, 1),
+        ("Range", PREFIX, ANY),
+        ("Range", {**PREFIX, "limit": -1}, ANY),
+        ("Range", {**PREFIX, "limit": 3}, 3),
+        ("Range", {**PREFIX, "count_only": True}, 0),
+        ("Put", {"key": b"a"}, 0),
+        ("Put", {"prev_kv": True}, 1),
+        ("DeleteRange", PREFIX, 0),
+        ("DeleteRange", {**PREFIX, "prev_kv": True}, ANY),
+        ("Lock", {"name": b"a"}, 0),
         ("Txn", {"success": [{"request_txn": {"failure": [{"request_range": {}}] * 5}}]}, 5),
     ],
 )

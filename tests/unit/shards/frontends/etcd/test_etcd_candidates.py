@@ -44,7 +44,7 @@ class Lock:
 
 
 async def test_a_long_queue_gets_the_lock_in_order_and_is_not_read_again_and_again(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         lock = Lock(stage)
@@ -59,7 +59,7 @@ async def test_a_long_queue_gets_the_lock_in_order_and_is_not_read_again_and_aga
 
 
 async def test_a_caller_still_waits_for_the_holder_when_the_one_before_it_gives_up(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         lock = Lock(stage)
@@ -75,7 +75,7 @@ async def test_a_caller_still_waits_for_the_holder_when_the_one_before_it_gives_
 
 
 async def test_callers_wait_through_an_outage_in_which_the_feed_loses_its_place(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         lock, space = Lock(stage), stage.space
@@ -112,7 +112,7 @@ async def test_limits_refuse_only_callers_that_would_wait(autojump_clock: MockCl
 
 
 async def test_a_slow_observer_gets_each_value_of_each_leader_and_piles_up_little(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     values = [bytes([number]) * 700_000 for number in range(6)]
     async with staged() as stage:

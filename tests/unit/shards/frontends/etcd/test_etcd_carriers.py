@@ -54,7 +54,8 @@ class Keys(Service):
 async def serving_keys(*, polled: bool = True) -> AsyncIterator[tuple[Stage, Keys]]:
     keys = Keys()
     async with serving(
-        polled=polled, unary={b"/etcdserverpb.KV/Range": keys.range},
+        polled=polled,
+        unary={b"/etcdserverpb.KV/Range": keys.range},
         streaming={b"/etcdserverpb.Watch/Watch": keys.watch},
     ) as stage:
         yield stage, keys
@@ -214,8 +215,10 @@ async def test_a_connection_goes_on_behind_any_body(carrier: Any) -> None:
     async with serving_keys() as (stage, keys):
         client = carrier(await stage.connect())
         for path, body, status in (
-            ("/v3/kv/range", b'{"key":"%b"}' % (b"A" * (4 << 20)), 429), ("/v3/kv/range", b"{]", 400),
-            ("/v3/nothing", bytes(200_000), 404), ("/v3/watch", b"[]", 400),
+            ("/v3/kv/range", b'{"key":"%b"}' % (b"A" * (4 << 20)), 429),
+            ("/v3/kv/range", b"{]", 400),
+            ("/v3/nothing", bytes(200_000), 404),
+            ("/v3/watch", b"[]", 400),
             ("/v3/kv/range", b" " * 100_000 + b"{}\n" * 300_000 + b"nonsense", 200),
         ):
             await client.begin(path, [])

@@ -29,11 +29,19 @@ NUMBERS = some.integers(-(1 << 63), (1 << 63) - 1)
 PUTS = some.fixed_dictionaries(
     {}, optional={"key": KEYS, "value": VALUES, "lease": NUMBERS, "prev_kv": some.booleans()}
 )
-RANGES = some.fixed_dictionaries({}, optional={
-    "key": KEYS, "range_end": KEYS, "revision": NUMBERS, "serializable": some.booleans(),
-    "keys_only": some.booleans(), "count_only": some.booleans(), "limit": some.integers(0, 3),
-    "sort_order": some.integers(0, 2),
-})
+RANGES = some.fixed_dictionaries(
+    {},
+    optional={
+        "key": KEYS,
+        "range_end": KEYS,
+        "revision": NUMBERS,
+        "serializable": some.booleans(),
+        "keys_only": some.booleans(),
+        "count_only": some.booleans(),
+        "limit": some.integers(0, 3),
+        "sort_order": some.integers(0, 2),
+    },
+)
 
 
 @given(PUTS)

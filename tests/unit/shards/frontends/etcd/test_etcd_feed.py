@@ -159,7 +159,7 @@ async def test_fragments_are_sent_as_the_client_reads_them(autojump_clock: MockC
 
 
 async def test_a_removed_range_is_read_only_for_its_watches_and_ends_no_other(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         space, client = stage.space, stage.client()
@@ -180,7 +180,7 @@ async def test_a_removed_range_is_read_only_for_its_watches_and_ends_no_other(
 
 
 async def test_watches_are_created_without_a_leader_and_go_on_when_there_is_one(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         space, client = stage.space, stage.client()

@@ -36,8 +36,14 @@ class Node:
         ask = self.etcd.ask
         status, lease = ask("Status"), ask("LeaseGrant", TTL=60)
         answers = [
-            status, lease, ask("Put", key=b"k"), ask("Put", key=b"k", prev_kv=True), ask("Range", key=b"k"),
-            ask("Range", key=b"k", limit=1), ask("Txn"), ask("MemberList"),
+            status,
+            lease,
+            ask("Put", key=b"k"),
+            ask("Put", key=b"k", prev_kv=True),
+            ask("Range", key=b"k"),
+            ask("Range", key=b"k", limit=1),
+            ask("Txn"),
+            ask("MemberList"),
             ask("Lock", name=b"%d" % lease["ID"], lease=lease["ID"]),
         ]
         watch = self.etcd.begin("/etcdserverpb.Watch/Watch")

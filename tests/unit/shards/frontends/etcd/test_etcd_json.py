@@ -41,13 +41,31 @@ def to_json(kind: str, data: bytes) -> Any:
 def test_requests_may_name_fields_and_numbers_in_both_ways() -> None:
     schema = "RangeRequest"
     whole = {
-        "key": b"a", "range_end": b"\xff", "limit": 7, "revision": 1 << 62, "sort_order": 2, "keys_only": True
+        "key": b"a",
+        "range_end": b"\xff",
+        "limit": 7,
+        "revision": 1 << 62,
+        "sort_order": 2,
+        "keys_only": True,
     }
     for told in (
-        {"key": "YQ==", "range_end": "/w==", "limit": "7", "revision": str(1 << 62), "sort_order": "DESCEND",
-         "keys_only": True, "of_a_later_release": [1]},
-        {"key": "YQ==", "rangeEnd": "/w==", "limit": 7, "revision": 1 << 62, "sortOrder": 2,
-         "keysOnly": True},
+        {
+            "key": "YQ==",
+            "range_end": "/w==",
+            "limit": "7",
+            "revision": str(1 << 62),
+            "sort_order": "DESCEND",
+            "keys_only": True,
+            "of_a_later_release": [1],
+        },
+        {
+            "key": "YQ==",
+            "rangeEnd": "/w==",
+            "limit": 7,
+            "revision": 1 << 62,
+            "sortOrder": 2,
+            "keysOnly": True,
+        },
     ):
         assert read_messages(schema, json.dumps(told).encode()) == [encode(schema, whole)]
 
@@ -58,7 +76,8 @@ def test_answers_leave_out_what_has_no_value_and_tell_large_numbers_as_texts() -
     sent = {"header": {"revision": 3}, "events": [{"kv": entry}, {"type": 1, "kv": entry}]}
     shown = {"key": "aw==", "mod_revision": str(1 << 60)}
     assert to_json(schema, CLASSES[schema](**sent).SerializeToString()) == {
-        "header": {"revision": "3"}, "events": [{"kv": shown}, {"type": "DELETE", "kv": shown}]
+        "header": {"revision": "3"},
+        "events": [{"kv": shown}, {"type": "DELETE", "kv": shown}],
     }
 
 
@@ -81,11 +100,15 @@ def test_a_number_that_is_not_whole_or_too_large_is_refused(number: bytes) -> No
         read_messages("RangeRequest", b'{"limit":%b}' % number)
 
 
-@pytest.mark.parametrize("fields", [
-    {"compare": [{"key": b"a", "target": 9}]}, {"compare": [{"key": b"a", "result": -1}]},
-    {"success": [{"request_range": {"key": b"a", "sort_order": 9}}]},
-    {"failure": [{"request_range": {"key": b"a", "sort_target": 5}}]},
-])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"compare": [{"key": b"a", "target": 9}]},
+        {"compare": [{"key": b"a", "result": -1}]},
+        {"success": [{"request_range": {"key": b"a", "sort_order": 9}}]},
+        {"failure": [{"request_range": {"key": b"a", "sort_target": 5}}]},
+    ],
+)
 def test_unknown_members_of_enumerations_are_refused(fields: Any) -> None:
     with pytest.raises(Failure, match=r"no compare has|invalid sort option") as caught:
         transaction_of(CLASSES["TxnRequest"](**fields))
@@ -98,10 +121,23 @@ def test_a_stream_may_have_several_requests() -> None:
     assert [decode(schema, one).ID for one in found] == [7, -8]
 
 
-@pytest.mark.parametrize("body", [
-    b"[]", b"{", b"\xff", b'{"key":"?"}', b'{"key":7}', b'{"limit":"x"}', b'{"limit":1e400}', b'{"limit":[]}',
-    b'{"keys_only":1}', b'{"sort_order":"UP"}', b'{"limit":%d}' % (1 << 64), b'{"key":' * 100_000,
-])
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"[]",
+        b"{",
+        b"\xff",
+        b'{"key":"?"}',
+        b'{"key":7}',
+        b'{"limit":"x"}',
+        b'{"limit":1e400}',
+        b'{"limit":[]}',
+        b'{"keys_only":1}',
+        b'{"sort_order":"UP"}',
+        b'{"limit":%d}' % (1 << 64),
+        b'{"key":' * 100_000,
+    ],
+)
 def test_other_requests_are_refused(body: bytes) -> None:
     with pytest.raises(Failure) as refused:
         read_messages("RangeRequest", body)
@@ -114,15 +150,24 @@ def any_fields(kind: str, random: Random, depth: int = 0) -> dict[str, Any]:
     def value(of: str) -> Any:
         if of in FIELDS:
             return any_fields(of, random, depth + 1)
-        return random.choice({
-            "int": (0, -1, 7, 1 << 62), "uint": (0, (1 << 64) - 1), "uint32": (0, (1 << 32) - 1),
-            "bool": (False, True), "bytes": (b"", b"\xff\xfe", b"abc" * 50), "text": ("", 'ä"}\\', "\\\\{\n"),
-        }.get(of) or range(len(ENUMERATIONS[of]) + 1))
+        return random.choice(
+            {
+                "int": (0, -1, 7, 1 << 62),
+                "uint": (0, (1 << 64) - 1),
+                "uint32": (0, (1 << 32) - 1),
+                "bool": (False, True),
+                "bytes": (b"", b"\xff\xfe", b"abc" * 50),
+                "text": ("", 'ä"}\\', "\\\\{\n"),
+            }.get(of)
+            or range(len(ENUMERATIONS[of]) + 1)
+        )
 
     return {
-        field.name: [value(field.kind) for _ in range(random.randrange(4))] if field.is_list
+        field.name: [value(field.kind) for _ in range(random.randrange(4))]
+        if field.is_list
         else value(field.kind)
-        for field in FIELDS[kind] if random.random() < 0.8 - depth / 8
+        for field in FIELDS[kind]
+        if random.random() < 0.8 - depth / 8
     }
 
 

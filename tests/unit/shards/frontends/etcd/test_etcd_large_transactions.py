@@ -56,11 +56,15 @@ def port() -> SpacePort:
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """A few entries are as many as thousands otherwise."""
     for module, name, value in (
-        (etcd_entries, "PAGE_BYTES_MAX", 200), (etcd_entries, "PASSED_MAX", 9),
-        (etcd_entries, "_RESERVED", 2), (etcd_reading, "PAGE_ENTRIES", 7),
+        (etcd_entries, "PAGE_BYTES_MAX", 200),
+        (etcd_entries, "PASSED_MAX", 9),
+        (etcd_entries, "_RESERVED", 2),
+        (etcd_reading, "PAGE_ENTRIES", 7),
         (etcd_transactions, "_PASSED_MAX", 20),
-        (etcd_transactions, "_READ_MAX", 20), (etcd_transactions, "_CHECKED_MAX", 3),
-        (etcd_transactions, "ROWS_MAX", 50), (etcd_transactions, "_LARGE_SINGLES_MAX", 3),
+        (etcd_transactions, "_READ_MAX", 20),
+        (etcd_transactions, "_CHECKED_MAX", 3),
+        (etcd_transactions, "ROWS_MAX", 50),
+        (etcd_transactions, "_LARGE_SINGLES_MAX", 3),
         (etcd_transactions, "_ANSWER_BYTES_MAX", 500),
     ):
         monkeypatch.setattr(module, name, value)

@@ -69,7 +69,7 @@ async def staged() -> AsyncIterator[Stage]:
 
 
 async def test_only_what_requires_a_leader_ends_and_is_then_refused_at_once(
-    autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
     async with staged() as stage:
         stage.node = 0

@@ -24,7 +24,9 @@ class Cluster:
 
     def __init__(self) -> None:
         self.access = Access(
-            True, {"alice": ("shop",), "bob": ()}, {"shop": (Grant(Right.READ, "shop", ANY_TYPE, "", True),)},
+            True,
+            {"alice": ("shop",), "bob": ()},
+            {"shop": (Grant(Right.READ, "shop", ANY_TYPE, "", True),)},
             {"t": TOKEN},
         )
         self.gate = Gate(lambda: self.access)

@@ -27,7 +27,8 @@ def metrics(port: int, address: str) -> dict[str, float]:
     samples = [sample for family in families for sample in family.samples]
     return {
         one.name.removeprefix("quorate_etcd_"): one.value
-        for one in samples if one.name.startswith("quorate_etcd_") and one.labels == {"address": address}
+        for one in samples
+        if one.name.startswith("quorate_etcd_") and one.labels == {"address": address}
     }
 
 
@@ -35,8 +36,13 @@ def test_connections_watches_and_refusals_are_counted_for_each_address(tmp_path:
     port = free_port(1)
     address, other = f"127.0.0.1:{port + 20}", f"127.0.0.1:{port + 30}"
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 50}", groups=1,
-        etcd=(address, f"{other}/billing"), clients_per_address=2,
+        name="n1",
+        data=tmp_path / "n1",
+        listen=f"127.0.0.1:{port}",
+        admin=f"127.0.0.1:{port + 50}",
+        groups=1,
+        etcd=(address, f"{other}/billing"),
+        clients_per_address=2,
     )
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)

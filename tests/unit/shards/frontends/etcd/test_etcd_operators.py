@@ -44,10 +44,17 @@ class Node:
     def __init__(self, folder: Path, **more: Any) -> None:
         port, self.port = free_ports(2)
         self.url, self.audit = f"quorate://127.0.0.1:{port}", folder / "audit.log"
-        self.replica = quorate.blocking.Replica(quorate.ReplicaConfig(
-            name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", etcd=f"127.0.0.1:{self.port}",
-            groups=1, audit=self.audit, **more,
-        ))
+        self.replica = quorate.blocking.Replica(
+            quorate.ReplicaConfig(
+                name="n1",
+                data=folder / "n1",
+                listen=f"127.0.0.1:{port}",
+                etcd=f"127.0.0.1:{self.port}",
+                groups=1,
+                audit=self.audit,
+                **more,
+            )
+        )
         self.gateway: gateway.Gateway
         self.tokens: dict[str, str] = {}
 

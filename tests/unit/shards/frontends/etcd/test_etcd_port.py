@@ -313,7 +313,9 @@ async def test_tls_offers_http2_and_shows_the_user(certs: Path, polled: bool) ->
     credentials = Credentials(files, accepts_tokens=True, protocols=("h2", "http/1.1"))
     async with serving(polled=polled, credentials=credentials) as stage:
         for name, protocols, chosen in (
-            ("alice", ("h2",), "h2"), ("alice", ("h2", "http/1.1"), "h2"), ("alice", (), None),
+            ("alice", ("h2",), "h2"),
+            ("alice", ("h2", "http/1.1"), "h2"),
+            ("alice", (), None),
             (None, ("h2",), "h2"),
         ):
             stream = trio.SSLStream(

@@ -70,9 +70,11 @@ async def test_every_order_gives_the_first_entries_of_the_whole_range(
         names = random.sample(range(12), 3)
         puts = [EtcdPut(b"k%02d" % one, bytes(35_000) + b"%d" % random.randrange(5)) for one in names]
         await port.other.transact([], puts)
-    changes = [
-        {"request_put": {"key": b"k05x", "value": b"new"}}, {"request_delete_range": {"key": b"k03"}},
-    ] if way == "behind changes" else []
+    changes = (
+        [{"request_put": {"key": b"k05x", "value": b"new"}}, {"request_delete_range": {"key": b"k03"}}]
+        if way == "behind changes"
+        else []
+    )
     options: list[dict[str, Any]] = [{}, {"keys_only": True}, {"count_only": True}, {"min_mod_revision": 9}]
     for target, order, limit, more in product(range(5), range(3), (0, 1, 7, 50), options):
         fields = {"sort_target": target, "sort_order": order, "limit": limit, **more}
@@ -140,7 +142,8 @@ async def test_a_negative_revision_refuses_only_a_transaction_that_reads_it(
         await port.compact()
     negative, future = step(revision=revision), step(revision=1000)
     for steps, failure, text in (
-        ([PUT, negative], [future], Refusal.COMPACTED), ([PUT, future], [negative], Refusal.FUTURE),
+        ([PUT, negative], [future], Refusal.COMPACTED),
+        ([PUT, future], [negative], Refusal.FUTURE),
         ([{"request_txn": {"success": [negative]}}, future], [], Refusal.COMPACTED),
         ([future, negative], [], Refusal.FUTURE),
     ):

@@ -76,7 +76,8 @@ async def test_news_from_far_away_count_even_if_a_client_gave_up(election_ms, is
 
     async with trio.open_nursery() as nursery:
         news = ClusterNews(
-            lambda question, answered: nursery.start_soon(answer, answered), lambda: None,
+            lambda question, answered: nursery.start_soon(answer, answered),
+            lambda: None,
             lambda: Timing(election_ms),
         )
         assert await news.catch_up() == is_in_time

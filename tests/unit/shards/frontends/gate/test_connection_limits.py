@@ -26,8 +26,11 @@ def test_connections_without_a_name_and_those_without_a_limit_are_not_counted() 
 @pytest.mark.parametrize(
     ("host", "counted"),
     [
-        ("10.0.0.1", "10.0.0.1"), ("::ffff:10.0.0.1", "10.0.0.1"), ("2001:db8::1:2:3:4", "2001:db8::/64"),
-        ("fe80::1%eth0", "fe80::/64"), ("unknown", "unknown"),
+        ("10.0.0.1", "10.0.0.1"),
+        ("::ffff:10.0.0.1", "10.0.0.1"),
+        ("2001:db8::1:2:3:4", "2001:db8::/64"),
+        ("fe80::1%eth0", "fe80::/64"),
+        ("unknown", "unknown"),
     ],
 )
 def test_addresses_that_one_machine_can_have_count_as_one(host: str, counted: str) -> None:

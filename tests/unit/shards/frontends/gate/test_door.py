@@ -122,7 +122,8 @@ async def test_connections_with_tokens_count_for_their_user():
         second = await stage.dial()
         refused = await second.call("direct", b"fail", token=text)  # It would end with INTERNAL if it began.
         assert (refused.status, refused.text) == (
-            Status.RESOURCE_EXHAUSTED, "'alice' already has 1 connections to the port"
+            Status.RESOURCE_EXHAUSTED,
+            "'alice' already has 1 connections to the port",
         )
         await second.until_closed()
 

@@ -60,10 +60,10 @@ async def test_a_client_sees_the_welcome_only_of_a_node_that_narrows_its_rights(
     assert introduced(NODE, greetings[0], is_from_node=False) == (FAR._replace(via="near"), "")
 
 
-@pytest.mark.parametrize(("label", "caller"), [
-    (label_of("fe80::1%eth0", b"key"), Caller("fe80::1%eth0", via="near")),
-    (b"", Caller("near")),
-])
+@pytest.mark.parametrize(
+    ("label", "caller"),
+    [(label_of("fe80::1%eth0", b"key"), Caller("fe80::1%eth0", via="near")), (b"", Caller("near"))],
+)
 async def test_only_a_label_with_the_key_names_a_relayed_caller(label, caller):
     near, far = map(trio.SocketStream, trio.socket.socketpair())
     async with near, far:

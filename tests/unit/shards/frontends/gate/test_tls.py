@@ -39,8 +39,14 @@ def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def configured(certs: Path, data: Path, *, plaintext: bool = False) -> quorate.ReplicaConfig:
     port = free_port(1)
     return quorate.ReplicaConfig(
-        name="n1", data=data, listen=f"0.0.0.0:{port}", peer=f"127.0.0.1:{port + 100}",
-        advertise=f"127.0.0.1:{port}", groups=1, tls=files(certs, "n1"), allow_plaintext=plaintext,
+        name="n1",
+        data=data,
+        listen=f"0.0.0.0:{port}",
+        peer=f"127.0.0.1:{port + 100}",
+        advertise=f"127.0.0.1:{port}",
+        groups=1,
+        tls=files(certs, "n1"),
+        allow_plaintext=plaintext,
     )
 
 

@@ -60,8 +60,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     create_client(folder, "root", 1)
     made = Node(folder, free_port(1))
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path_factory.mktemp("data"), listen=made.address, groups=1,
-        peer=f"127.0.0.1:{made.port + 100}", allow_token_only=True,
+        name="n1",
+        data=tmp_path_factory.mktemp("data"),
+        listen=made.address,
+        groups=1,
+        peer=f"127.0.0.1:{made.port + 100}",
+        allow_token_only=True,
         tls=quorate.Tls(folder / "ca.crt", folder / "n1.crt", folder / "n1.key"),
     )
     with quorate.blocking.Replica(config) as replica:

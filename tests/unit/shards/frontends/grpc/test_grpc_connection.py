@@ -55,8 +55,11 @@ LARGE_MAX = LARGE_BYTES_MAX // MESSAGE_BYTES_MAX
 PATH = "/etcdserverpb.KV/Put"
 GZIP = (b"grpc-encoding", b"gzip")
 REQUEST = [
-    (b":method", b"POST"), (b":scheme", b"http"), (b":path", PATH.encode()),
-    (b"content-type", b"application/grpc"), (b"te", b"trailers"),
+    (b":method", b"POST"),
+    (b":scheme", b"http"),
+    (b":path", PATH.encode()),
+    (b"content-type", b"application/grpc"),
+    (b"te", b"trailers"),
 ]
 
 
@@ -222,7 +225,8 @@ def test_an_answer_before_the_client_has_sent_all_ends_the_call() -> None:
 @pytest.mark.parametrize(
     "late",
     [
-        frame(DATA, END_STREAM, 1, b""), frame(DATA, 0, 1, b"more"),
+        frame(DATA, END_STREAM, 1, b""),
+        frame(DATA, 0, 1, b"more"),
         frame(HEADERS, END_HEADERS | END_STREAM, 1, b""),
     ],
     ids=["the end", "data", "trailers"],
@@ -358,10 +362,17 @@ def test_a_wrong_message_fails_its_call_alone(sending: bytes, status: int) -> No
 @pytest.mark.parametrize(
     "headers",
     [
-        block(without=b":method"), block(without=b":path"), block((b":path", b"/again")),
-        block((b":unknown", b"x")), block((b"X-Upper", b"x")), block((b"connection", b"close")),
-        block((b"te", b"gzip")), block((b"grpc-timeout", b"soon")), block((b"grpc-timeout", b"123456789S")),
-        block((b"content-length", b"many")), block((b"", b"x")),
+        block(without=b":method"),
+        block(without=b":path"),
+        block((b":path", b"/again")),
+        block((b":unknown", b"x")),
+        block((b"X-Upper", b"x")),
+        block((b"connection", b"close")),
+        block((b"te", b"gzip")),
+        block((b"grpc-timeout", b"soon")),
+        block((b"grpc-timeout", b"123456789S")),
+        block((b"content-length", b"many")),
+        block((b"", b"x")),
     ],
 )
 def test_a_malformed_request_ends_only_its_stream(headers: bytes) -> None:
@@ -464,8 +475,10 @@ def test_a_wrong_compressed_message_fails_its_call_alone(data: bytes, status: in
 def test_inflated_bytes_count_as_held_by_the_call_and_the_connection() -> None:
     server, data = greeted(), zipped(bytes(MESSAGE_BYTES_MAX - 5))
     held = [
-        call.held for stream in range(1, 2 * INFLATED_MESSAGES + 4, 2)
-        for call, message, _ in server.connection.receive(asked_zipped(stream, data), 100.0) if message
+        call.held
+        for stream in range(1, 2 * INFLATED_MESSAGES + 4, 2)
+        for call, message, _ in server.connection.receive(asked_zipped(stream, data), 100.0)
+        if message
     ]
     assert held == [MESSAGE_BYTES_MAX] * (HELD_BYTES_MAX // MESSAGE_BYTES_MAX)
 
@@ -490,7 +503,9 @@ def test_a_lowered_bound_lets_larger_messages_wait_until_it_is_restored() -> Non
     connection.fail(refused, Status.UNAUTHENTICATED, "")
     connection.inflated_bytes_max = MESSAGE_BYTES_MAX
     assert connection.resume() == [
-        (first, bytes(100_000), True), (second, bytes(3000), False), (second, b"last", True)
+        (first, bytes(100_000), True),
+        (second, bytes(3000), False),
+        (second, b"last", True),
     ]
     assert first.held == 100_005
 

@@ -60,8 +60,10 @@ def test_the_headers_of_another_encoder_arrive(seed: int) -> None:
             (random.choice(NAMES), random.randbytes(random.choice((0, 1, 20, 300))))
             for _ in range(random.randrange(8))
         ]
-        shown = [hpack.HeaderTuple(*field) if random.random() < 0.8 else hpack.NeverIndexedHeaderTuple(*field)
-                 for field in fields]
+        shown = [
+            hpack.HeaderTuple(*field) if random.random() < 0.8 else hpack.NeverIndexedHeaderTuple(*field)
+            for field in fields
+        ]
         assert decoder.decode(encoder.encode(shown, huffman=random.random() < 0.5)) == fields
 
 

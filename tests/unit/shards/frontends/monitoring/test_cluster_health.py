@@ -24,13 +24,23 @@ def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
     """What a node says that has these replicas: group, role and known leader."""
     rows = [
         {
-            "group": group, "role": role, "leader": leader, "term": 1, "commit": 1, "applied": 1,
-            "first": 1, "sessions": 0, "slots": 0, "snapshots": [],
-        } for group, role, leader in groups
+            "group": group,
+            "role": role,
+            "leader": leader,
+            "term": 1,
+            "commit": 1,
+            "applied": 1,
+            "first": 1,
+            "sessions": 0,
+            "slots": 0,
+            "snapshots": [],
+        }
+        for group, role, leader in groups
     ]
     return {
         "status": {"cluster": "c", "map_version": 1, "ready": True, "nodes": [], "groups": rows},
-        "waiting": [], "journal": {"seconds": [], "events": [], "slow": []},
+        "waiting": [],
+        "journal": {"seconds": [], "events": [], "slow": []},
     }
 
 
@@ -101,7 +111,12 @@ def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
 
 def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
     cluster = {
-        "nodes": [], "moves": [], "paused": False, "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "nodes": [],
+        "moves": [],
+        "paused": False,
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
         "replicas": 0,
     }
     for levels, level, is_named in (((5, 5), 4, True), ((5, 5), 5, False), ((5, 4), 4, False)):
@@ -139,10 +154,15 @@ def test_a_status_that_fails_does_not_call_the_cluster_healthy() -> None:
     assert [one["text"] for one in found.sections["health"]] == ["The node that answers is not ready."]
 
 
-@pytest.mark.parametrize(("told", "weight", "may_stop"), [
-    ({"misplaced": {"hosts": [1]}}, "warning", False), ({"misplaced": {"copies": [1]}}, "warning", False),
-    ({"misplaced": {"zones": [1]}}, "warning", True), ({"changing": [1]}, "info", False),
-])
+@pytest.mark.parametrize(
+    ("told", "weight", "may_stop"),
+    [
+        ({"misplaced": {"hosts": [1]}}, "warning", False),
+        ({"misplaced": {"copies": [1]}}, "warning", False),
+        ({"misplaced": {"zones": [1]}}, "warning", True),
+        ({"changing": [1]}, "info", False),
+    ],
+)
 def test_a_group_that_is_not_in_place_is_named(told, weight, may_stop) -> None:
     leader = answer((1, "leader", 2))
     leader["status"].update(told)
@@ -179,9 +199,23 @@ def test_no_replacement_is_advised_for_a_node_that_a_group_needs_for_its_majorit
 
 
 NODE: dict[str, Any] = {
-    "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "disk": None, "connections": 1,
-    "connections_max": 100, "node": 1, "ready": True, "labels": {}, "warnings": [], "unreachable": {},
-    "differing": [], "is_older": False, "reached_by": [], "missed_by": [],
+    "name": "n1",
+    "up": True,
+    "state": "active",
+    "problems": [],
+    "alarms": [],
+    "disk": None,
+    "connections": 1,
+    "connections_max": 100,
+    "node": 1,
+    "ready": True,
+    "labels": {},
+    "warnings": [],
+    "unreachable": {},
+    "differing": [],
+    "is_older": False,
+    "reached_by": [],
+    "missed_by": [],
 }
 
 
@@ -192,8 +226,14 @@ def shown(reasons_: Sequence[Reason]) -> list[tuple[str, str]]:
 @pytest.mark.parametrize(("zone", "count"), [(None, 0), ("east", 0), ("west", 1)])
 def test_a_preferred_zone_without_nodes_is_named(zone, count) -> None:
     cluster = {
-        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
-        "replicas": 1, "nodes": [{**NODE, "labels": {"zone": "east"}}], "leader_zone": zone,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
+        "replicas": 1,
+        "nodes": [{**NODE, "labels": {"zone": "east"}}],
+        "leader_zone": zone,
     }
     found = shown(reasons("n1", [NODE], cluster=cluster))
     assert [text[:27] for _, text in found] == ["No node is in the zone west"] * count
@@ -206,8 +246,13 @@ def test_a_computer_without_a_zone_is_named_if_others_have_one(zones, named) -> 
         for name, zone in zip(("n1", "n2", "n1+2"), zones + " ", strict=True)
     ]
     cluster = {
-        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
-        "replicas": 1, "nodes": nodes,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
+        "replicas": 1,
+        "nodes": nodes,
     }
     assert [text[:14] for _, text in shown(reasons("n1", [NODE], cluster=cluster))] == named
 
@@ -224,7 +269,8 @@ def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
 
 def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
     nodes = [
-        NODE, {**NODE, "name": "n2", "unreachable": {"n3": "cannot reach n3: no answer"}},
+        NODE,
+        {**NODE, "name": "n2", "unreachable": {"n3": "cannot reach n3: no answer"}},
         {**NODE, "name": "n3", "unreachable": {"n2": "no answer"}},
     ]
     text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
@@ -234,9 +280,7 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
 
 def test_warnings_of_a_node_are_passed_on() -> None:
     nodes = [{**NODE, "warnings": ["its audit log cannot be written"]}]
-    assert shown(reasons("n1", nodes)) == [
-        ("warning", "n1: its audit log cannot be written.")
-    ]
+    assert shown(reasons("n1", nodes)) == [("warning", "n1: its audit log cannot be written.")]
 
 
 def test_a_failed_backup_needs_attention() -> None:
@@ -271,8 +315,13 @@ def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place
         for node, state in enumerate(("active", "lost", "active"), start=1)
     ]
     cluster: dict[str, Any] = {
-        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
-        "replicas": 3, "nodes": members,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
+        "replicas": 3,
+        "nodes": members,
     }
     [(weight, text)] = shown(reasons("n1", [NODE], cluster=cluster))
     assert (weight, text.split(".")[0]) == ("warning", "n2 is lost, and no node has taken its place")
@@ -287,7 +336,11 @@ def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place
 
 def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
     cluster: dict[str, Any] = {
-        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
         "replicas": 3,
     }
     cluster["nodes"] = [{**NODE, "replicas": 16, "connected": True}]
@@ -298,8 +351,13 @@ def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
 
 def slow_call(second: int, node: str, **parts: float) -> dict[str, Any]:
     return {
-        "at": second + 0.5, "node": node, "calls": 4, "operation": "map put", "group": 1,
-        "total_ms": sum(parts.values()), **parts,
+        "at": second + 0.5,
+        "node": node,
+        "calls": 4,
+        "operation": "map put",
+        "group": 1,
+        "total_ms": sum(parts.values()),
+        **parts,
     }
 
 
@@ -322,8 +380,14 @@ def test_neither_a_pause_nor_long_operations_nor_a_low_limit_make_a_node_slow() 
 @pytest.mark.parametrize(("election_s", "count"), [(0.5, 2), (6, 0)])
 def test_round_trips_that_fit_the_election_timeout_are_not_slow(election_s, count) -> None:
     cluster = {
-        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
-        "replicas": 1, "nodes": [NODE], "election_s": election_s,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
+        "replicas": 1,
+        "nodes": [NODE],
+        "election_s": election_s,
     }
     slow = [slow_call(second, "n1", wait_ms=1200, read_ms=1) for second in range(3)]
     slow += [slow_call(second, "n2", sync_ms=1, replication_ms=1200) for second in range(3)]
@@ -354,6 +418,7 @@ def test_a_replica_that_lacks_few_entries_is_behind_if_another_one_has_cut_them(
 
 async def test_a_node_whose_link_is_full_of_a_snapshot_is_still_named_as_catching_up() -> None:
     """It does not answer through the sender, so the command asks it directly."""
+
     class Sender:
         async def admin(self, operation, *arguments):
             if (operation, *arguments[:1]) != ("observe", 1):

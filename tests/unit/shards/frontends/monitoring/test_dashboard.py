@@ -102,7 +102,8 @@ async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None
             assert session["id"] == client.session.id[:12]
             held = (await page.answer(f"/api/session?id={client.session.id[:12]}"))["held"]
             assert {(one["type"], *one["name"]) for one in held} == {
-                ("semaphore", "", "slots"), ("map", "", "users"),
+                ("semaphore", "", "slots"),
+                ("map", "", "users"),
             }
             assert sum(length for length, _ in await page.answer("/api/slots")) == 16384
             with pytest.raises(ValueError, match="beyond 64 bits"):
@@ -119,8 +120,12 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
         wanted = {"group": 1, "node": 1}
         assert await page.answer("/api/move-leader", wanted) == {"moved": False}
         refused = [
-            {"origin": "http://evil.example"}, {"origin": ""}, {"sec-fetch-site": "cross-site"},
-            {"x-forwarded-for": "10.0.0.9"}, {"origin": "http://127.0.0.1:1"}, {"origin": "null"},
+            {"origin": "http://evil.example"},
+            {"origin": ""},
+            {"sec-fetch-site": "cross-site"},
+            {"x-forwarded-for": "10.0.0.9"},
+            {"origin": "http://127.0.0.1:1"},
+            {"origin": "null"},
         ]
         for headers in refused:
             status, _, text = await page.ask("/api/move-leader", wanted, headers)
@@ -128,8 +133,11 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
         assert (await page.ask("/api/move-leader", wanted, {"content-type": "text/plain"}))[0] == 415
         assert (await page.ask("/api/live", None, {"origin": "http://evil.example"}))[0] == 403
         for what, arguments in (
-            ("move-leader", {"group": "1", "node": 1}), ("move-leader", {}), ("move-leader", []),
-            ("move-slots", {"first": 5, "last": 4, "group": 1}), ("end-session", {"id": "xyz"}),
+            ("move-leader", {"group": "1", "node": 1}),
+            ("move-leader", {}),
+            ("move-leader", []),
+            ("move-slots", {"first": 5, "last": 4, "group": 1}),
+            ("end-session", {"id": "xyz"}),
         ):
             status, _, text = await page.ask(f"/api/{what}", arguments)
             assert (status, bool(json.loads(text)["error"])) == (400, True), (what, arguments)
@@ -153,7 +161,10 @@ async def test_with_access_control_pages_need_a_token_and_changes_an_administrat
             await administrator.admin("access-switch", True)
         change = {"group": 1, "node": 1}
         for user, read, changed in (
-            ("", 401, 401), ("eve", 401, 403), ("bob", 200, 403), ("alice", 200, 200),
+            ("", 401, 401),
+            ("eve", 401, 403),
+            ("bob", 200, 403),
+            ("alice", 200, 200),
         ):
             shown = {"authorization": f"Bearer {tokens[user]}"} if user else {}
             for question in ("slots", "sessions", "primitives"):
@@ -191,7 +202,8 @@ def test_sessions_that_wait_for_each_other_are_found() -> None:
     assert circles([claims("a", "b"), claims("b", "c"), claims("c", "d")]) == []
     assert circles([claims("b", "a", "x"), claims("c", "b"), claims("a", "c")]) == [["a", "b", "c"]]
     assert circles([claims("b", "a"), claims("a", "b"), claims("d", "c"), claims("c", "d")]) == [
-        ["a", "b"], ["c", "d"],
+        ["a", "b"],
+        ["c", "d"],
     ]
     long = [claims(f"{at + 1:05}", f"{at:05}") for at in range(5000)]
     assert circles(long) == []
@@ -202,7 +214,10 @@ def test_only_claims_that_last_can_be_a_deadlock() -> None:
     def lock(slot: int, *sessions: str, number: int = 1, type: str = "lock") -> dict[str, Any]:
         found = claims(*sessions)["claims"]
         return {
-            "type": type, "slot": slot, "id": [slot, 1], "partition": 0,
+            "type": type,
+            "slot": slot,
+            "id": [slot, 1],
+            "partition": 0,
             "claims": [{**claim, "number": number} for claim in found],
         }
 
@@ -223,7 +238,9 @@ def test_the_load_of_nodes_is_added_up_second_by_second() -> None:
     load.add(1000.5, [[1, 1000, calls, 0], [2, 1000, calls, 10]])
     load.add(1000.0, [[1, 1000, calls, 0]])
     assert load.shown(1004.0) == {
-        998: [50, 0.75, 0.99, 0], 999: [200, 0.75, 0.99, 5], 1000: [50, 0.75, 0.99, 5],
+        998: [50, 0.75, 0.99, 0],
+        999: [200, 0.75, 0.99, 5],
+        1000: [50, 0.75, 0.99, 5],
     }
     assert quantile([0] * 15, 0.5) is None
 

@@ -1,5 +1,5 @@
-"""What operators read about a cluster whose data is in a database, for states that are slow to bring about.
-"""
+"""What operators read about a cluster whose data is in a database, for states that are slow to bring
+about."""
 
 from types import SimpleNamespace
 
@@ -39,12 +39,22 @@ def report(name, role="standby", **fields):
 
 def described(*others, size=MIB, **fields):
     """What the process p0 says while these other processes are listed."""
-    roles = SimpleNamespace(**{
-        "id": b"p0", "settings": RoleSettings("p0", "p0:1"), "role": "active", "problem": "",
-        "lost_writes": "", "takeovers": 1, "errors": 0, "recent_commits_us": [], "growth": Growth(),
-        "look": Look(HEAD, 0, 1, False, size, [report("p0"), *others]),
-        "follower": SimpleNamespace(is_whole=True, cache=SimpleNamespace(copy_bytes=10 * MIB)), **fields,
-    })
+    roles = SimpleNamespace(
+        **{
+            "id": b"p0",
+            "settings": RoleSettings("p0", "p0:1"),
+            "role": "active",
+            "problem": "",
+            "lost_writes": "",
+            "takeovers": 1,
+            "errors": 0,
+            "recent_commits_us": [],
+            "growth": Growth(),
+            "look": Look(HEAD, 0, 1, False, size, [report("p0"), *others]),
+            "follower": SimpleNamespace(is_whole=True, cache=SimpleNamespace(copy_bytes=10 * MIB)),
+            **fields,
+        }
+    )
     return DatabaseProcess(roles, lambda: "db:5432/app", "quorate").describe()
 
 
@@ -52,8 +62,16 @@ def health(database, slow=(), **fields):
     """The reasons by their texts, for a cluster that was restored from three Raft nodes."""
     node = {"node": 4, "name": "database", "client": "p0:1", "level": LEVEL, "state": "active", "labels": {}}
     cluster = {
-        "nodes": [{**node, "replicas": 1}], "level": LEVEL, "replicas": 3, "nodes_left": 3, "paused": False,
-        "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0, **fields,
+        "nodes": [{**node, "replicas": 1}],
+        "level": LEVEL,
+        "replicas": 3,
+        "nodes_left": 3,
+        "paused": False,
+        "moves": [],
+        "balancing": False,
+        "slots_left": 0,
+        "changing_groups": 0,
+        **fields,
     }
     said = answer((0, "leader", 4))
     said["status"] |= {"database": database, "nodes": [node]}
@@ -75,13 +93,16 @@ def test_an_active_process_with_a_standby_is_healthy_although_it_is_the_only_nod
     assert health(described(report("p1"))) == {}
 
 
-@pytest.mark.parametrize(("other", "state", "reason"), [
-    (report("p1", silent_ms=12_000), "silent", "p1 has not reported for 12 s."),
-    (report("p1", "active", silent_ms=12_000), "silent", "p1 has not reported for 12 s."),
-    (report("p1", lag_ms=8000), "lagging", "p1 is 8 s behind the journal."),
-    (report("p1", "loading", lag_ms=8000), "loading", "p1 is still loading its cache."),
-    (report("p1", "active", silent_ms=2500), "deposed", None),
-])
+@pytest.mark.parametrize(
+    ("other", "state", "reason"),
+    [
+        (report("p1", silent_ms=12_000), "silent", "p1 has not reported for 12 s."),
+        (report("p1", "active", silent_ms=12_000), "silent", "p1 has not reported for 12 s."),
+        (report("p1", lag_ms=8000), "lagging", "p1 is 8 s behind the journal."),
+        (report("p1", "loading", lag_ms=8000), "loading", "p1 is still loading its cache."),
+        (report("p1", "active", silent_ms=2500), "deposed", None),
+    ],
+)
 def test_only_a_standby_that_reports_and_has_caught_up_counts(other, state, reason):
     database = described(other)
     assert states(database) == [("p0", "active"), ("p1", state)]
@@ -108,10 +129,15 @@ def test_a_full_disk_ends_the_active_process_only_if_a_standby_has_its_machines(
     has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
     reports = [report("p0", "active", ports=has), report("p1", ports=lacks)]
     store = SimpleNamespace(space=SimpleNamespace(free=0, reserve=MIB))
-    disk = full_disk.FullDisk(SimpleNamespace(
-        id=b"p0", role="active", problem="", look=Look(HEAD, 0, 1, False, MIB, reports),
-        follower=SimpleNamespace(cache=SimpleNamespace(store=store)),
-    ))
+    disk = full_disk.FullDisk(
+        SimpleNamespace(
+            id=b"p0",
+            role="active",
+            problem="",
+            look=Look(HEAD, 0, 1, False, MIB, reports),
+            follower=SimpleNamespace(cache=SimpleNamespace(store=store)),
+        )
+    )
     disk.check()
     reports.append(report("p2", ports=has))
     with pytest.raises(StoreFailed, match="another process serves"):
@@ -127,7 +153,8 @@ def test_a_process_that_was_started_again_hides_its_former_start_but_no_namesake
 def test_lost_writes_and_an_unusable_database_are_bad():
     found = health(described(report("p1"), problem="database db: gone", lost_writes="a client has seen more"))
     assert [(one["weight"], one["more"]) for one in found.values()] == [
-        ("bad", "A client has seen more."), ("bad", "Database db: gone."),
+        ("bad", "A client has seen more."),
+        ("bad", "Database db: gone."),
     ]
 
 
@@ -188,7 +215,8 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
     look = Look(HEAD, 0, 1, False, 0, [])
     [family] = (one for one in DATABASE_FAMILIES if one.name == "database_needs_recover")
     for changed, needs in (
-        (look._replace(is_copy=True), 1), (look._replace(timeline=2), 1),
+        (look._replace(is_copy=True), 1),
+        (look._replace(timeline=2), 1),
         (look._replace(reports=[report("p1", seen=10)]), 1),
         (look._replace(head=HEAD._replace(timeline=0)), 0),
     ):
@@ -196,12 +224,18 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
         assert family.read(DatabaseMeasurement(status, Durations())) == needs
 
 
-@pytest.mark.parametrize(("fields", "said"), [
-    ({"role": "loading", "look": None}, "It is connecting to the database.\n\n"),
-    ({"role": "loading"}, "Then it can take over.\np1 (p1:1) is active."),
-    ({"role": "standby", "problem": "gone"}, "gone\nAt its last contact with the database, p1 (p1:1) was"),
-    ({"role": "active", "problem": "gone"}, "It cannot serve at present: gone\n\n"),
-])
+@pytest.mark.parametrize(
+    ("fields", "said"),
+    [
+        ({"role": "loading", "look": None}, "It is connecting to the database.\n\n"),
+        ({"role": "loading"}, "Then it can take over.\np1 (p1:1) is active."),
+        (
+            {"role": "standby", "problem": "gone"},
+            "gone\nAt its last contact with the database, p1 (p1:1) was",
+        ),
+        ({"role": "active", "problem": "gone"}, "It cannot serve at present: gone\n\n"),
+    ],
+)
 def test_a_process_without_a_node_says_why_it_waits(fields, said):
     assert said in standby_text(described(report("p1", "active"), **fields))
 

@@ -55,7 +55,11 @@ def hold_up() -> None:
 async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_path: Path) -> None:
     port = free_port(1)
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 50}", groups=2,
+        name="n1",
+        data=tmp_path / "n1",
+        listen=f"127.0.0.1:{port}",
+        admin=f"127.0.0.1:{port + 50}",
+        groups=2,
         slow_ms=1,
     )
     with trio.fail_after(60), capture_logs() as logged:
@@ -109,7 +113,10 @@ async def test_health_checks_need_no_certificate_where_everything_else_does(tmp_
     create_node(tmp_path, "n1", (), 1)
     port = free_port(1)
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", health=f"127.0.0.1:{port + 50}",
+        name="n1",
+        data=tmp_path / "n1",
+        listen=f"127.0.0.1:{port}",
+        health=f"127.0.0.1:{port + 50}",
         groups=1,
         tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
     )

@@ -119,8 +119,12 @@ print(client.lock("held").acquire().token > 0)
 
 def test_a_program_that_forgets_to_close_releases_its_locks(tmp_path: Path) -> None:
     done = subprocess.run(
-        [sys.executable, "-W", "error", "-c", FORGETFUL, str(tmp_path)], capture_output=True, text=True,
-        timeout=WAIT_S, env=environment(), check=False,
+        [sys.executable, "-W", "error", "-c", FORGETFUL, str(tmp_path)],
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+        env=environment(),
+        check=False,
     )
     assert (done.returncode, done.stdout, done.stderr) == (0, "True\n", "")
     with quorate.blocking.embedded(tmp_path) as client:

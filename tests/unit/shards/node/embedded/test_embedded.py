@@ -245,9 +245,7 @@ async def test_a_program_without_structlog_gets_no_output(
     assert capsys.readouterr() == ("", "")
 
 
-async def test_a_tick_skips_groups_at_rest(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_tick_skips_groups_at_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     visits = 0
     advance = GroupDriver.advance
 

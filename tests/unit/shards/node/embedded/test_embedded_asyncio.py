@@ -42,9 +42,7 @@ def make_loop(request: pytest.FixtureRequest) -> Callable[[], asyncio.AbstractEv
 
 
 @pytest.fixture
-def run(
-    make_loop: Callable[[], asyncio.AbstractEventLoop]
-) -> Callable[[Coroutine[Any, Any, None]], None]:
+def run(make_loop: Callable[[], asyncio.AbstractEventLoop]) -> Callable[[Coroutine[Any, Any, None]], None]:
     """Runs a program under each kind of event loop. Fails if it leaves a task or a thread."""
 
     def call(program: Coroutine[Any, Any, None]) -> None:
@@ -241,8 +239,11 @@ except KeyboardInterrupt:
 
 def test_ctrl_c_releases_what_the_block_holds(tmp_path: Path) -> None:
     program = subprocess.Popen(
-        [sys.executable, "-W", "error", "-c", INTERRUPTED, str(tmp_path)], text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(),
+        [sys.executable, "-W", "error", "-c", INTERRUPTED, str(tmp_path)],
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env=environment(),
     )
     assert program.stdout is not None
     assert program.stdout.readline() == "holds\n"

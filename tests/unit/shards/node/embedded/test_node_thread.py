@@ -29,8 +29,15 @@ WAIT_S = 60
 
 def config(data: Path) -> NodeConfig:
     return NodeConfig(
-        name="n1", data=data, listen=None, peer=None, advertise=NOWHERE, cluster={"n1": NOWHERE}, groups=2,
-        replicas=1, owns_process=False,
+        name="n1",
+        data=data,
+        listen=None,
+        peer=None,
+        advertise=NOWHERE,
+        cluster={"n1": NOWHERE},
+        groups=2,
+        replicas=1,
+        owns_process=False,
     )
 
 
@@ -144,8 +151,13 @@ print("ready")
 
 def test_it_stops_in_order_when_the_program_forgets_it(tmp_path: Path) -> None:
     done = subprocess.run(
-        [sys.executable, "-W", "error", "-c", FORGETFUL, str(tmp_path)], capture_output=True, text=True,
-        timeout=WAIT_S, cwd=Path(__file__).parent, env=environment(), check=False,
+        [sys.executable, "-W", "error", "-c", FORGETFUL, str(tmp_path)],
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+        cwd=Path(__file__).parent,
+        env=environment(),
+        check=False,
     )
     assert (done.returncode, done.stdout, done.stderr) == (0, "ready\n", "")
     with serving(tmp_path):

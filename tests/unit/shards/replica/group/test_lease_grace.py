@@ -65,9 +65,11 @@ class Leased(Engines):
 
     def _command(self, at: PrimitiveId, kind: int, op: int, args: list[Any], body: bytes = b"") -> Answer:
         self._sequence += 1
-        return self._log(encode_command(Command(
-            SESSION, self._number, SLOT, 1, self._sequence, 0, at, 0, kind, op, (), args, body
-        )))
+        return self._log(
+            encode_command(
+                Command(SESSION, self._number, SLOT, 1, self._sequence, 0, at, 0, kind, op, (), args, body)
+            )
+        )
 
     def _create(self, kind: int) -> PrimitiveId:
         args, body = create_arguments("", f"{kind}", kind, 0, None)
@@ -85,8 +87,19 @@ class Leased(Engines):
         for _ in range(count):
             self._sequence += 1
             command = Command(
-                SESSION, self._number, SLOT, 1, self._sequence, self._sequence - 1, at, 0, ETCD,
-                etcd_machine.Op.GRANT, (), [0, TTL_MS // 1000], b"",
+                SESSION,
+                self._number,
+                SLOT,
+                1,
+                self._sequence,
+                self._sequence - 1,
+                at,
+                0,
+                ETCD,
+                etcd_machine.Op.GRANT,
+                (),
+                [0, TTL_MS // 1000],
+                b"",
             )
             leader.routing.route(Origin(leader.node, NodePart.NONE, 0), GROUP, encode_command(command))
         self.run(10)
@@ -95,7 +108,8 @@ class Leased(Engines):
         """How many of the two key spaces have a lease."""
         applier = self.leader.groups[GROUP].applier
         asked: list[tuple[int, int, list[Any]]] = [
-            (ETCD, etcd_machine.QueryOp.LEASES, [b"", 9]), (KV, kv_machine.QueryOp.LEASES, [b"", 9, False]),
+            (ETCD, etcd_machine.QueryOp.LEASES, [b"", 9]),
+            (KV, kv_machine.QueryOp.LEASES, [b"", 9, False]),
         ]
         pages = [Query(SLOT, 1, self._spaces[kind], 0, kind, op, 0, 0, args, b"") for kind, op, args in asked]
         return sum(decode_answer(applier.query(page)).result != b"\x00" for page in pages)

@@ -40,8 +40,19 @@ def test_the_calls_of_a_batch_are_checked_like_others() -> None:
     machine = OnePrimitive("tally", MachineMachine.TYPE)
     args, body = [NAME, 1, "add"], encode_value([1])
     batch = CommandBatch(
-        bytes(16), 1, machine.slot, EPOCH, 1, 0, machine.primitive, 0, MachineMachine.TYPE, Op.CALL, (),
-        [args, args], [body, body],
+        bytes(16),
+        1,
+        machine.slot,
+        EPOCH,
+        1,
+        0,
+        machine.primitive,
+        0,
+        MachineMachine.TYPE,
+        Op.CALL,
+        (),
+        [args, args],
+        [body, body],
     )
     table = PartitionTable(lambda primitive: 0)
     with pytest.raises(Refused, match="not all nodes have version 1 of the machine"):

@@ -38,7 +38,7 @@ class Stage:
         local_groups.all[self.driver.group] = self.driver
         context: Any = SimpleNamespace(cluster=placement, groups=local_groups, outbox=self.outbox)
         self.questions = PartitionLookups(
-            context, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number)),
+            context, lambda part, number, group, record: self.asked.append(Origin(NODE, part, number))
         )
 
     def use(self, revision: int, type: int, partition: int = 0) -> PrimitiveId:
@@ -51,14 +51,15 @@ class Stage:
 
     def opening(self) -> list[tuple[PrimitiveId, int]]:
         """The primitives that the group is about to open, with their types."""
-        return [(record.primitive, record.type) for _, record, _ in self.driver.intake.proposals
-                if isinstance(record, Open)]
+        return [
+            (record.primitive, record.type)
+            for _, record, _ in self.driver.intake.proposals
+            if isinstance(record, Open)
+        ]
 
 
 @pytest.mark.parametrize("exists", [False, True])
-def test_a_lookup_from_a_former_leadership_is_ignored(
-    exists: bool,
-) -> None:
+def test_a_lookup_from_a_former_leadership_is_ignored(exists: bool) -> None:
     """Both primitives are in one slot. The group loses and regains its leadership before the first lookup is
     answered."""
     stage = Stage()

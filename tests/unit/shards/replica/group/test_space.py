@@ -43,7 +43,8 @@ IS_EQUAL = [kv_machine.Step.EQUAL, KEY, b"", 0, len(VALUE)]
 def test_every_command_says_what_it_does_to_free_space() -> None:
     unsaid = [
         f"{NAMES[type_]} {operation.name}"
-        for type_, described in OPERATIONS.items() for operation in described.commands.values()
+        for type_, described in OPERATIONS.items()
+        for operation in described.commands.values()
         if operation.space not in (Space.FREES, Space.NEEDED, Space.TAKES)
     ]
     assert not unsaid, "declare space= in their descriptions"
@@ -104,7 +105,18 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
 def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -> None:
     def transact(table: PartitionTable, *parts: Part) -> None:
         asked = Command(
-            bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.TRANSACT, (), [],
+            bytes(16),
+            1,
+            PRIMITIVE.slot,
+            1,
+            1,
+            0,
+            CATALOG_ID,
+            0,
+            Type.CATALOG,
+            CatalogOp.TRANSACT,
+            (),
+            [],
             encode_parts(parts),
         )
         check_command(encode_command(asked), asked, table)
@@ -119,7 +131,8 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
             transact(table, remove, put)
         assert refused.value.code == code
     for wrong, text in [
-        (put._replace(args=[b"no key"]), "key is"), (remove._replace(type=Type.CATALOG), "type is 1"),
+        (put._replace(args=[b"no key"]), "key is"),
+        (remove._replace(type=Type.CATALOG), "type is 1"),
         (remove._replace(op=map_machine.Op.LOCK, args=[KEY, True]), "LOCK cannot take part: it may wait"),
     ]:
         with pytest.raises(Refused, match=f"step 2 of 2: {text}"):
@@ -171,8 +184,19 @@ def test_a_batch_is_refused_as_a_whole_only_if_all_its_commands_take_space() -> 
     def check_all(*commands: list[object]) -> None:
         bodies = [VALUE if args is put else b"" for args in commands]
         batch = CommandBatch(
-            bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, PRIMITIVE, 0, TYPES["kv"], kv_machine.Op.TRANSACT, (),
-            list(commands), bodies,
+            bytes(16),
+            1,
+            PRIMITIVE.slot,
+            1,
+            1,
+            0,
+            PRIMITIVE,
+            0,
+            TYPES["kv"],
+            kv_machine.Op.TRANSACT,
+            (),
+            list(commands),
+            bodies,
         )
         check_batch(encode_batch(batch), batch, full_table())
 

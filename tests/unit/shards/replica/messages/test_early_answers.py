@@ -42,9 +42,7 @@ def test_many_answers_leave_before_the_round_ends_unless_the_node_serves_watches
     records = session.puts(2 * MANY)
     early, late = _ask(node, records[:MANY], 10_000)
     assert len(early) >= MANY // 2 and len(late) < MANY // 2
-    request = WatchRequest(
-        1, GROUP, SLOT, 1, *session.map, 0, MapMachine.TYPE, FROM_NOW, 0, b"", 1 << 20
-    )
+    request = WatchRequest(1, GROUP, SLOT, 1, *session.map, 0, MapMachine.TYPE, FROM_NOW, 0, b"", 1 << 20)
     node.engine.client_opened(2, Caller("test"))
     node.engine.client_frame(2, FrameKind.WATCH, encode_watch(request)[HEADER_BYTES:])
     early, late = _ask(node, records[MANY:], 20_000)

@@ -40,14 +40,40 @@ class Caller:
         self.number = answer.revision
 
     def command(
-        self, node: NodeId, connection: int, request: int, primitive: PrimitiveId, type: int, op: int,
-        args: list[Any], body: bytes = b"",
+        self,
+        node: NodeId,
+        connection: int,
+        request: int,
+        primitive: PrimitiveId,
+        type: int,
+        op: int,
+        args: list[Any],
+        body: bytes = b"",
     ) -> Answer | None:
         """Sends the next command, and returns its answer if that comes at once."""
         self.sequence += 1
-        return self._ask(node, connection, request, encode_command(Command(
-            self.id, self.number, SLOT, EPOCH, self.sequence, 0, primitive, 0, type, op, (), args, body
-        )))
+        return self._ask(
+            node,
+            connection,
+            request,
+            encode_command(
+                Command(
+                    self.id,
+                    self.number,
+                    SLOT,
+                    EPOCH,
+                    self.sequence,
+                    0,
+                    primitive,
+                    0,
+                    type,
+                    op,
+                    (),
+                    args,
+                    body,
+                )
+            ),
+        )
 
     def create(self, node: NodeId, name: str) -> PrimitiveId:
         """Makes a lock."""
@@ -72,7 +98,8 @@ def answers(engines: Engines, node: NodeId, connection: int) -> dict[int, Answer
     """Answers that a connection got, by request."""
     return {
         request: decode_answer(answer)
-        for frame in engines.to_clients.get((node, connection), []) if frame[4] == FrameKind.ANSWERS
+        for frame in engines.to_clients.get((node, connection), [])
+        if frame[4] == FrameKind.ANSWERS
         for request, answer in decode_answers(frame[HEADER_BYTES:])
     }
 

@@ -35,7 +35,17 @@ from quorate.shards.replica.messages.wire import (
 
 u64 = st.integers(0, 2**64 - 1)
 FIELDS = (
-    "kind", "sender", "receiver", "term", "index", "log_term", "commit", "reject", "hint", "context", "clock",
+    "kind",
+    "sender",
+    "receiver",
+    "term",
+    "index",
+    "log_term",
+    "commit",
+    "reject",
+    "hint",
+    "context",
+    "clock",
 )
 
 
@@ -60,8 +70,17 @@ def altered(message: Message, name: str, value: Any) -> Message:
 
 
 @given(
-    kind=st.integers(MessageKind.PRE_VOTE, MessageKind.SNAPSHOT), sender=u64, receiver=u64, term=u64,
-    index=u64, log_term=u64, commit=u64, reject=st.booleans(), hint=u64, context=u64, clock=u64,
+    kind=st.integers(MessageKind.PRE_VOTE, MessageKind.SNAPSHOT),
+    sender=u64,
+    receiver=u64,
+    term=u64,
+    index=u64,
+    log_term=u64,
+    commit=u64,
+    reject=st.booleans(),
+    hint=u64,
+    context=u64,
+    clock=u64,
     group=st.integers(0, 2**32 - 1),
 )
 def test_every_field_of_a_message_is_decoded(group: int, **fields: int) -> None:
@@ -107,7 +126,8 @@ def test_a_copy_for_another_receiver_differs_only_in_the_receiver(datas: list[by
 def test_messages_that_differ_in_more_than_the_receiver_are_not_alike(name: str) -> None:
     sent = an_append(b"a", b"b")
     others: dict[str, list[Any]] = {
-        "entries": [an_append(b"a", b"b").entries, sent.entries[:1]], "reject": [True],
+        "entries": [an_append(b"a", b"b").entries, sent.entries[:1]],
+        "reject": [True],
     }
     for other in others.get(name, [99]):
         assert not are_alike(sent, altered(sent, name, other))
@@ -118,8 +138,12 @@ def test_sections_for_several_followers_equal_those_for_each_alone() -> None:
     out = Outbox(NodeId(9), 64)
     sent = an_append(b"a")
     messages = [
-        (2, 5, sent), (3, 5, altered(sent, "receiver", 3)), (2, 6, sent), (3, 6, altered(sent, "commit", 4)),
-        (2, 6, an_append()), (3, 6, altered(an_append(), "receiver", 3)),
+        (2, 5, sent),
+        (3, 5, altered(sent, "receiver", 3)),
+        (2, 6, sent),
+        (3, 6, altered(sent, "commit", 4)),
+        (2, 6, an_append()),
+        (3, 6, altered(an_append(), "receiver", 3)),
     ]
     for node, group, message in messages:
         out.raft(NodeId(node), GroupId(group), message)
@@ -161,7 +185,11 @@ def test_entries_that_do_not_follow_the_previous_index_are_refused() -> None:
 
 def test_entries_in_another_message_than_an_append_are_refused() -> None:
     message = Message(
-        MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3), index=Index(7),
+        MessageKind.HEARTBEAT,
+        ReplicaId(1),
+        ReplicaId(2),
+        Term(3),
+        index=Index(7),
         entries=an_append(b"a").entries,
     )
     with pytest.raises(ProtocolError, match="entries in"):
@@ -194,7 +222,10 @@ def test_a_section_that_exceeds_its_frame_is_refused_after_the_earlier_ones() ->
 @given(st.binary(max_size=200))
 def test_garbage_raises_nothing_but_protocol_errors(data: bytes) -> None:
     decoders: list[Callable[[bytes], object]] = [
-        decode_raft, decode_forward_section, decode_answer_section, lambda payload: list(sections(payload)),
+        decode_raft,
+        decode_forward_section,
+        decode_answer_section,
+        lambda payload: list(sections(payload)),
     ]
     for decode in decoders:
         try:
@@ -228,8 +259,13 @@ def test_heartbeats_of_many_groups_in_one_section_keep_each_its_own_term_and_com
         (
             GroupId(group),
             Message(
-                kinds[group % 2], ReplicaId(group + 1), ReplicaId(group + 2), Term(7 * group + 1),
-                commit=Index(1000 + group), context=group, clock=group * group,
+                kinds[group % 2],
+                ReplicaId(group + 1),
+                ReplicaId(group + 2),
+                Term(7 * group + 1),
+                commit=Index(1000 + group),
+                context=group,
+                clock=group * group,
             ),
         )
         for group in range(200)

@@ -73,7 +73,9 @@ class Cluster:
         assert state is not None and state == self.machine.state
         if self.known is not None and changed is not None:
             assert {*(self.known.placements.items() ^ state.placements.items())} <= {
-                (group, placed) for known in (self.known, state) for group, placed in known.placements.items()
+                (group, placed)
+                for known in (self.known, state)
+                for group, placed in known.placements.items()
                 if group in changed
             }
         self.known = state

@@ -16,9 +16,7 @@ from quorate.shards.replica.system.levels import FORMER_LEVELS, OWN_LEVELS, Leve
 from quorate.shards.replica.system.state import Member, NodeState
 from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello
 
-HELLO = Hello(
-    PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3
-)
+HELLO = Hello(PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3)
 
 
 def obstacle(states: dict[int, int], levels: dict[int, Levels], level: int) -> str:

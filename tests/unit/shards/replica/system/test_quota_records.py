@@ -34,7 +34,8 @@ def read_by_older_release(
     }
     overs = {
         name.removeprefix("over-quota-"): frozenset(map(PrimitiveId.from_bytes, ids))
-        for name, ids in settings.items() if name.startswith("over-quota-")
+        for name, ids in settings.items()
+        if name.startswith("over-quota-")
     }
     return limits, overs
 

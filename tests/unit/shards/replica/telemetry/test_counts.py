@@ -16,9 +16,7 @@ from quorate.shards.replica.telemetry.counts import BOUNDS_US, Counts
 
 GROUP = GroupId(3)
 PRIMITIVE = PrimitiveId(5, Revision(1))
-PUT = Command(
-    bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [b"key"], b"value"
-)
+PUT = Command(bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [b"key"], b"value")
 GET = Query(SlotId(5), 1, PRIMITIVE, 0, MapMachine.TYPE, QueryOp.GET, 0, 0, [b"key"], b"")
 DONE, MISSED = encode_answer(Code.OK, 7), encode_answer(Code.CONDITION, 7)
 
@@ -46,9 +44,11 @@ def test_calls_that_leave_together_are_timed_by_one_look_at_the_clock() -> None:
     clock = Watch()
     counts = Counts(clock, slow_ms=500)
     counts.round_us = 1_000_000
-    counts.applied(GROUP, entry(Fire(1), PUT, PUT, Register(bytes(16), 1, 1000), arrived_us=999_000), [
-        DONE, DONE, None, DONE,
-    ])
+    counts.applied(
+        GROUP,
+        entry(Fire(1), PUT, PUT, Register(bytes(16), 1, 1000), arrived_us=999_000),
+        [DONE, DONE, None, DONE],
+    )
     counts.applied(GROUP, entry(PUT, arrived_us=0), [MISSED])
     counts.answered(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, 1_000_000)
     clock.us = 1_000_400

@@ -25,9 +25,7 @@ CLIENT = Origin(NodeId(1), 3, 0)
 
 def put(session: bytes, primitive: PrimitiveId, key: str) -> Command:
     args = [encode_key(key)]
-    return Command(
-        session, 1, SlotId(5), 1, 1, 0, primitive, 0, MapMachine.TYPE, Op.PUT, (), args, b"value"
-    )
+    return Command(session, 1, SlotId(5), 1, 1, 0, primitive, 0, MapMachine.TYPE, Op.PUT, (), args, b"value")
 
 
 def batch(session: bytes, primitive: PrimitiveId, *keys: str) -> CommandBatch:

@@ -13,9 +13,7 @@ from quorate.shards.replica.telemetry.slow_calls import NOTED_MAX, WINDOW_US, Sl
 GROUP = GroupId(3)
 PRIMITIVE = PrimitiveId(5, Revision(1))
 CLIENT = Origin(NodeId(1), 0, 0)
-PUT = Command(
-    bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [b"key"], b"value"
-)
+PUT = Command(bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [b"key"], b"value")
 GET = Query(SlotId(5), 1, PRIMITIVE, 0, MapMachine.TYPE, QueryOp.GET, 0, 0, [b"key"], b"")
 
 
@@ -31,8 +29,14 @@ def test_a_command_is_noted_with_where_its_time_went() -> None:
     slow = SlowCalls(500)
     slow.add_entry(GROUP, entry(Fire(1), PUT, PUT, synced_us=13_000), 600_000)
     expected = {
-        "operation": "map put", "group": 3, "calls": 2, "total_ms": 599.0, "queue_ms": 2.0, "sync_ms": 10.0,
-        "replication_ms": 87.0, "apply_ms": 500.0,
+        "operation": "map put",
+        "group": 3,
+        "calls": 2,
+        "total_ms": 599.0,
+        "queue_ms": 2.0,
+        "sync_ms": 10.0,
+        "replication_ms": 87.0,
+        "apply_ms": 500.0,
     }
     assert list(slow.take(600_000)) == [expected]
     slow.add_entry(GROUP, entry(PUT, synced_us=200_000), 600_000)  # The followers' disks were faster.
@@ -45,7 +49,18 @@ def test_a_command_is_noted_with_where_its_time_went() -> None:
 
 def test_each_command_of_a_batch_counts() -> None:
     batch = CommandBatch(
-        bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [[b"key"]] * 4,
+        bytes(16),
+        1,
+        SlotId(5),
+        1,
+        1,
+        0,
+        PRIMITIVE,
+        0,
+        MapMachine.TYPE,
+        Op.PUT,
+        (),
+        [[b"key"]] * 4,
         [b"value"] * 4,
     )
     slow = SlowCalls(500)
@@ -59,7 +74,12 @@ def test_a_query_is_noted_with_its_wait() -> None:
     slow.add_query(GROUP, GET, 1, 1000, 4000, 900_000)
     (line,) = slow.take(900_000)
     assert line == {
-        "operation": "map get", "group": 3, "calls": 1, "total_ms": 899.0, "wait_ms": 3.0, "read_ms": 896.0
+        "operation": "map get",
+        "group": 3,
+        "calls": 1,
+        "total_ms": 899.0,
+        "wait_ms": 3.0,
+        "read_ms": 896.0,
     }
 
 

@@ -94,9 +94,25 @@ def node(
     environment = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector[0], "OTEL_BSP_SCHEDULE_DELAY": "100"}
     with log.open("wb") as errors:
         process = subprocess.Popen(
-            [sys.executable, "-m", "quorate", "serve", "--name", "n1", "--data", tmp_path / "n1",
-             "--listen", f"127.0.0.1:{port}", "--tracing", "--slow-ms", "1"],
-            stdout=subprocess.PIPE, stderr=errors, env={**_environment(), **environment}, text=True,
+            [
+                sys.executable,
+                "-m",
+                "quorate",
+                "serve",
+                "--name",
+                "n1",
+                "--data",
+                tmp_path / "n1",
+                "--listen",
+                f"127.0.0.1:{port}",
+                "--tracing",
+                "--slow-ms",
+                "1",
+            ],
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            env={**_environment(), **environment},
+            text=True,
         )
         try:
             assert process.stdout is not None
@@ -171,8 +187,11 @@ def wait_for(received: list[ExportTraceServiceRequest], trace_id: int, calls: in
     deadline = time.monotonic() + GUARD_S
     while True:
         found = [
-            span for request in list(received) for part in request.resource_spans
-            for scope in part.scope_spans for span in scope.spans
+            span
+            for request in list(received)
+            for part in request.resource_spans
+            for scope in part.scope_spans
+            for span in scope.spans
             if span.trace_id == trace_id.to_bytes(16, "big")
         ]
         if sum(span.name == "answer" for span in found) >= calls:
@@ -209,8 +228,12 @@ def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
             client.map("m").put("key", 1)
 
     for run in (
-        lambda: asyncio.run(embedded("e1")), lambda: trio.run(embedded, "e2"), blocking_embedded,
-        lambda: asyncio.run(replica("r1")), lambda: trio.run(replica, "r2"), blocking_replica,
+        lambda: asyncio.run(embedded("e1")),
+        lambda: trio.run(embedded, "e2"),
+        blocking_embedded,
+        lambda: asyncio.run(replica("r1")),
+        lambda: trio.run(replica, "r2"),
+        blocking_replica,
     ):
         spans.clear()
         run()
@@ -228,8 +251,11 @@ def test_a_command_belongs_to_the_trace_that_its_environment_names(
 ) -> None:
     trace_id, parent = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
     environment = {
-        **_environment(), "QUORATE_URL": node[0], "OTEL_EXPORTER_OTLP_ENDPOINT": collector[0],
-        "QUORATE_TRACING": "0", "TRACEPARENT": f"00-{trace_id}-{parent}-01",
+        **_environment(),
+        "QUORATE_URL": node[0],
+        "OTEL_EXPORTER_OTLP_ENDPOINT": collector[0],
+        "QUORATE_TRACING": "0",
+        "TRACEPARENT": f"00-{trace_id}-{parent}-01",
     }
     command = [sys.executable, "-m", "quorate"]
     subprocess.run([*command, "map", "put", "m", "k", "1"], env=environment, check=True, timeout=60)
@@ -237,13 +263,21 @@ def test_a_command_belongs_to_the_trace_that_its_environment_names(
     found = wait_for(collector[1], int(trace_id, 16), 2)
     assert found.keys() >= {"map put", "lock acquire", "sync"}
     sent = [
-        span.parent_span_id.hex() for request in collector[1] for part in request.resource_spans
-        for scope in part.scope_spans for span in scope.spans if span.name in ("map put", "lock acquire")
+        span.parent_span_id.hex()
+        for request in collector[1]
+        for part in request.resource_spans
+        for scope in part.scope_spans
+        for span in scope.spans
+        if span.name in ("map put", "lock acquire")
     ]
     assert sent.count(parent) == 2
     done = subprocess.run(
-        [*command, "map", "get", "m", "k"], env={**environment, "QUORATE_TRACING": "all"}, check=False,
-        capture_output=True, text=True, timeout=60,
+        [*command, "map", "get", "m", "k"],
+        env={**environment, "QUORATE_TRACING": "all"},
+        check=False,
+        capture_output=True,
+        text=True,
+        timeout=60,
     )
     assert done.returncode == 2
     assert "QUORATE_TRACING=all: expected the share of calls to trace, from 0 to 1" in done.stderr
@@ -330,11 +364,26 @@ def test_a_share_that_is_none_is_refused(share: Any) -> None:
 
 @pytest.mark.cluster
 def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "quorate", "serve", "--name", "n1", "--data", str(tmp_path / "n1"),
-               "--listen", f"127.0.0.1:{free_port()}", "--tracing"]
+    command = [
+        sys.executable,
+        "-m",
+        "quorate",
+        "serve",
+        "--name",
+        "n1",
+        "--data",
+        str(tmp_path / "n1"),
+        "--listen",
+        f"127.0.0.1:{free_port()}",
+        "--tracing",
+    ]
     done = subprocess.run(
-        command, capture_output=True, text=True, env={**_environment(), "OTEL_TRACES_EXPORTER": "jaeger"},
-        check=False, timeout=60,
+        command,
+        capture_output=True,
+        text=True,
+        env={**_environment(), "OTEL_TRACES_EXPORTER": "jaeger"},
+        check=False,
+        timeout=60,
     )
     assert done.returncode == 1
     assert "OTEL_TRACES_EXPORTER=jaeger: Quorate itself exports only to otlp, or to none" in done.stderr

@@ -27,8 +27,13 @@ from tests.helpers.by_hand import Witness
 from tests.helpers.waiting import GUARD_S
 
 QUICK = MuxTiming(
-    connect_s=GUARD_S, handshake_s=2 * GUARD_S, pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05,
-    beat_s=0.05, silent_beats_max=20,
+    connect_s=GUARD_S,
+    handshake_s=2 * GUARD_S,
+    pause_s_min=0.005,
+    pause_s_max=0.05,
+    probe_s=0.05,
+    beat_s=0.05,
+    silent_beats_max=20,
 )
 A_MAP = ShardMap(3, b"c" * 16, b"salt", {}, {}, [0] * SLOTS, [1] * SLOTS)
 
@@ -111,14 +116,24 @@ class Node:
         self.boots += 1
         listed = tuple((name, address_text(self.cluster[name])) for name in sorted(self.cluster))
         started = Started(
-            self.name, f"client-of-{self.name}:1", dict(listed)[self.name], listed, self.groups, 3, False,
+            self.name,
+            f"client-of-{self.name}:1",
+            dict(listed)[self.name],
+            listed,
+            self.groups,
+            3,
+            False,
             "/data",
         )
         peers = Peers(
-            Founder(started, self.record, formed=formed), engine, name=self.name,
-            store_id=self.record.store_id, boot_id=f"{self.name}{self.boots}".encode().ljust(16),
+            Founder(started, self.record, formed=formed),
+            engine,
+            name=self.name,
+            store_id=self.record.store_id,
+            boot_id=f"{self.name}{self.boots}".encode().ljust(16),
             node_ids={name: NodeId(at) for at, name in enumerate(sorted(self.cluster), 1)},
-            clock=SystemClock(), wake=engine.wake,
+            clock=SystemClock(),
+            wake=engine.wake,
         )
         self.peers, self.mux = peers, Mux(self.name, self.cluster, peers, random.Random(1), QUICK)
         listeners = await trio.open_tcp_listeners(self.cluster[self.name][1], host="127.0.0.1")

@@ -54,8 +54,14 @@ class Node:
     """A node during the founding. Its store outlives its process."""
 
     def __init__(
-        self, name: str, names: str = "abc", *, groups: int = 4, together: bool = False,
-        record: Record | None = None, age_ms: int = 0,
+        self,
+        name: str,
+        names: str = "abc",
+        *,
+        groups: int = 4,
+        together: bool = False,
+        record: Record | None = None,
+        age_ms: int = 0,
     ) -> None:
         cluster = tuple((each, f"{each}:1") for each in names)
         self.started = Started(
@@ -105,8 +111,11 @@ def talk(*nodes: Node) -> None:
 
 
 def wiped(node: Node, life: int = 1) -> Node:
-    return Node(node.started.name, "".join(name for name, _ in node.started.cluster),
-                record=Record(store(node.started.name, life)))
+    return Node(
+        node.started.name,
+        "".join(name for name, _ in node.started.cluster),
+        record=Record(store(node.started.name, life)),
+    )
 
 
 def test_three_nodes_form_of_the_set_of_their_stores() -> None:
@@ -116,7 +125,9 @@ def test_three_nodes_form_of_the_set_of_their_stores() -> None:
         assert node.formed
         founding = node.founder.founding()
         assert [(info.id, info.name, info.store_id) for info in founding.nodes] == [
-            (1, "a", store("a")), (2, "b", store("b")), (3, "c", store("c")),
+            (1, "a", store("a")),
+            (2, "b", store("b")),
+            (3, "c", store("c")),
         ]
         assert [info.client_address for info in founding.nodes] == ["a:2", "b:2", "c:2"]
         assert [info.peer_address for info in founding.nodes] == ["a:1", "b:1", "c:1"]
@@ -253,10 +264,15 @@ def test_two_different_founding_sets_stop_both_nodes() -> None:
     assert result == b.founder.compare(a.statement, 0)
 
 
-@pytest.mark.parametrize("other", [
-    Node("b", "ab"), Node("b", groups=5), Node("b", groups=8, together=True),
-    Node("b", record=Record(store("b")), age_ms=1),
-])
+@pytest.mark.parametrize(
+    "other",
+    [
+        Node("b", "ab"),
+        Node("b", groups=5),
+        Node("b", groups=8, together=True),
+        Node("b", record=Record(store("b")), age_ms=1),
+    ],
+)
 def test_nodes_with_different_options_do_not_found_a_cluster(other: Node) -> None:
     a = Node("a", groups=8)
     text = a.hear(other)
@@ -337,8 +353,13 @@ def round_trip(statement: Statement) -> Statement:
 def test_a_malformed_statement_is_a_protocol_error() -> None:
     good = Node("a").statement
     changes: list[dict[str, Any]] = [
-        {"age_ms": "x"}, {"founding_set": (("a", b"short"),)}, {"store_id": b""}, {"clients": (("a", 1),)},
-        {"cluster": (("b", "b:1"), ("a", "a:1"))}, {"founding_set": (("a", store("a")),)}, {"formed": 1},
+        {"age_ms": "x"},
+        {"founding_set": (("a", b"short"),)},
+        {"store_id": b""},
+        {"clients": (("a", 1),)},
+        {"cluster": (("b", "b:1"), ("a", "a:1"))},
+        {"founding_set": (("a", store("a")),)},
+        {"formed": 1},
         {"together": 1},
     ]
     for change in changes:

@@ -96,8 +96,14 @@ def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_i
     cluster, engine = Cluster(), FakeEngine()
     cluster.apply(admit_record(*NEW))
     peers = Peers(
-        Joined("n4", b"5" * 16, "client:1", "peer:1", b"c" * 16), engine, name="n4", store_id=b"5" * 16,
-        boot_id=bytes(16), node_ids={"n4": NodeId(5)}, clock=SystemClock(), wake=engine.wake,
+        Joined("n4", b"5" * 16, "client:1", "peer:1", b"c" * 16),
+        engine,
+        name="n4",
+        store_id=b"5" * 16,
+        boot_id=bytes(16),
+        node_ids={"n4": NodeId(5)},
+        clock=SystemClock(),
+        wake=engine.wake,
     )
     peers.follow(cluster.state)
     assert peers.hello(Purpose.CARRY, "n1").node == 5
@@ -114,8 +120,12 @@ def lost(*nodes: int) -> Cluster:
 @pytest.mark.parametrize(
     ("up", "accepted", "remedy"),
     [
-        ({1, 2}, [], None), ({1, 2, 3}, [], None), ({1, 3}, [], "it is running"),
-        ({1, 3}, [3], "it is running"), ({1}, [], "--accept-loss"), ({1}, [2], "--accept-loss"),
+        ({1, 2}, [], None),
+        ({1, 2, 3}, [], None),
+        ({1, 3}, [], "it is running"),
+        ({1, 3}, [3], "it is running"),
+        ({1}, [], "--accept-loss"),
+        ({1}, [2], "--accept-loss"),
         ({1}, [3], None),
     ],
 )

@@ -39,8 +39,13 @@ from tests.helpers.by_hand import FrameStream, Witness
 from tests.helpers.waiting import GUARD_S
 
 QUICK = MuxTiming(
-    connect_s=GUARD_S, handshake_s=2 * GUARD_S, pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05,
-    beat_s=0.05, silent_beats_max=round(2 * GUARD_S / 0.05),
+    connect_s=GUARD_S,
+    handshake_s=2 * GUARD_S,
+    pause_s_min=0.005,
+    pause_s_max=0.05,
+    probe_s=0.05,
+    beat_s=0.05,
+    silent_beats_max=round(2 * GUARD_S / 0.05),
 )
 """Connects quickly, and gives nobody up because this computer is busy."""
 IMPATIENT = replace(QUICK, silent_beats_max=20)

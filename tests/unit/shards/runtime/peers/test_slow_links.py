@@ -84,7 +84,9 @@ def request(connection: int, data: bytes) -> bytes:
 
 
 BULK = {
-    "entries": of_group(1, LARGE), "request": request(1, LARGE), "answer": encode_answer_section(1, 1, LARGE),
+    "entries": of_group(1, LARGE),
+    "request": request(1, LARGE),
+    "answer": encode_answer_section(1, 1, LARGE),
     "snapshot": section(SectionKind.SNAPSHOT, LARGE),
 }
 

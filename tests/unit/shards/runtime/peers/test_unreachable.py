@@ -203,7 +203,9 @@ def test_a_program_with_structlog_gets_the_reasons_as_a_field() -> None:
         log_outage(Outage({"a:1": "connection refused"}, 0, False))
         log_outage(Outage({}, 3, False))
     assert logged[0] == {
-        "event": "no node can be reached", "log_level": "warning", "failures": {"a:1": "connection refused"},
+        "event": "no node can be reached",
+        "log_level": "warning",
+        "failures": {"a:1": "connection refused"},
     }
     assert logged[1]["log_level"] == "info"
 
@@ -262,7 +264,7 @@ async def test_every_address_of_a_host_gets_its_turn() -> None:
 
 
 async def test_an_address_that_refuses_does_not_keep_a_client_from_the_others(
-    monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     trio.socket.set_custom_hostname_resolver(Names("127.0.0.1", "127.0.0.2"))
     monkeypatch.setattr(random, "shuffle", lambda _: None)  # The address that refuses comes first.
@@ -280,7 +282,9 @@ async def test_an_address_that_refuses_does_not_keep_a_client_from_the_others(
 async def test_a_nodes_log_names_each_peer_that_is_missing_once(closed_port: int) -> None:
     """Includes peers that the node does not dial itself, and one with an invalid host name."""
     cluster: dict[str, Address] = {
-        "n1": ("127.0.0.1", closed_port), "n2": ("127.0.0.1", 1), "n3": ("db..test", 7500),
+        "n1": ("127.0.0.1", closed_port),
+        "n2": ("127.0.0.1", 1),
+        "n3": ("db..test", 7500),
     }
     owner = Owner("n2", cluster, bytes(16))
     mux = Mux("n2", cluster, owner, random.Random(1), MuxTiming(pause_s_max=0.05, missing_s=0.1))
@@ -409,9 +413,21 @@ async def test_a_command_waits_for_a_cluster_that_is_yet_to_start(closed_port: i
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
         command = await trio.lowlevel.open_process(
-            [*COMMAND, "counter", "add", "c", "--wait", "60s", "--timeout", "60s",
-             "--url", f"quorate://127.0.0.1:{closed_port}"],
-            stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(),
+            [
+                *COMMAND,
+                "counter",
+                "add",
+                "c",
+                "--wait",
+                "60s",
+                "--timeout",
+                "60s",
+                "--url",
+                f"quorate://127.0.0.1:{closed_port}",
+            ],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=environment(),
         )
         assert command.stdout is not None
         assert command.stderr is not None

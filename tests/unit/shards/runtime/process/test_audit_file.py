@@ -38,10 +38,17 @@ def test_a_line_tells_who_did_what_when_and_from_where(path: Path) -> None:
     audit = AuditFile(path, "n1", Clock())
     audit.note(ALICE, "member-remove", "n3", Outcome.DONE)
     audit.close()
-    assert lines(path) == [{
-        "time": "2027-01-15T08:00:00.000+00:00", "node": "n1", "address": "10.0.0.7", "user": "alice",
-        "operation": "member-remove", "object": "n3", "outcome": "done",
-    }]
+    assert lines(path) == [
+        {
+            "time": "2027-01-15T08:00:00.000+00:00",
+            "node": "n1",
+            "address": "10.0.0.7",
+            "user": "alice",
+            "operation": "member-remove",
+            "object": "n3",
+            "outcome": "done",
+        }
+    ]
     assert path.stat().st_mode & 0o777 == 0o600
 
 

@@ -45,7 +45,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     create_client(certs, "bob", 1)
     port, log = free_port(1), certs / "audit.log"
     config = quorate.ReplicaConfig(
-        name="n1", data=certs / "data", listen=f"127.0.0.1:{port}", groups=1, audit=log, clients_per_user=3,
+        name="n1",
+        data=certs / "data",
+        listen=f"127.0.0.1:{port}",
+        groups=1,
+        audit=log,
+        clients_per_user=3,
         tls=quorate.Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key"),
     )
     with quorate.blocking.Replica(config) as replica:
@@ -63,7 +68,8 @@ def test_the_log_tells_who_changed_what_and_with_which_outcome(
     assert node.run("member", "remove", "n1") != 0
     logged = [(line["operation"], line["object"], line["outcome"]) for line in node.lines()[before:]]
     assert logged == [
-        ("pause", "paused: True", "done"), ("pause", "paused: False", "done"),
+        ("pause", "paused: True", "done"),
+        ("pause", "paused: False", "done"),
         ("member-remove", "n1, cancelled: False", "refused"),
     ]
     last = node.lines()[-1]

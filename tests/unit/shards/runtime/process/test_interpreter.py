@@ -55,8 +55,11 @@ def chosen(tmp_path: Path, *folders: Path, arguments: tuple[str, ...] = ()) -> s
     assert make is not None, "the tests need make"
     done = subprocess.run(
         [make, "--dry-run", f"VENV={tmp_path}/venv", "SOURCES=", *arguments, f"{tmp_path}/venv/bin/python"],
-        env={"PATH": os.pathsep.join(map(str, folders))}, cwd=ROOT, check=True,
-        capture_output=True, text=True,
+        env={"PATH": os.pathsep.join(map(str, folders))},
+        cwd=ROOT,
+        check=True,
+        capture_output=True,
+        text=True,
     )
     return done.stdout.splitlines()[-1].partition(" -m venv")[0]
 

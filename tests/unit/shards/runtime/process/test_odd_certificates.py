@@ -109,8 +109,11 @@ def _der(path: Path) -> bytes:
 def test_the_file_of_the_authorities_may_have_any_form(certs: Path, tmp_path: Path) -> None:
     text, other = ((certs / name).read_text() for name in ("ca.crt", "n1.crt"))
     for content in (
-        text.rstrip().encode() + other.encode(), text.encode("utf-8-sig"), text.encode("utf-16"),
-        text.replace("\n", "\r\n").encode("utf-16"), "Zoë's CA\n".encode("latin-1") + text.encode(),
+        text.rstrip().encode() + other.encode(),
+        text.encode("utf-8-sig"),
+        text.encode("utf-16"),
+        text.replace("\n", "\r\n").encode("utf-16"),
+        "Zoë's CA\n".encode("latin-1") + text.encode(),
     ):
         (tmp_path / "ca.crt").write_bytes(content)
         credentials = Credentials(quorate.Tls(tmp_path / "ca.crt", certs / "n1.crt", certs / "n1.key"))

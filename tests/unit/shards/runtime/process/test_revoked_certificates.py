@@ -72,8 +72,10 @@ def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs:
         replica.ready(timeout=GUARD_S)
         connect = partial(quorate.blocking.connect, f"quorate://{address}", session_timeout=10 * GUARD_S)
         with (
-            connect(tls=files(certs, "bob")) as bob, connect(tls=files(certs, "alice")) as alice,
-            bob.map("m").watch() as events, bob.lock("l") as held,
+            connect(tls=files(certs, "bob")) as bob,
+            connect(tls=files(certs, "alice")) as alice,
+            bob.map("m").watch() as events,
+            bob.lock("l") as held,
         ):
             for kind in ("crt", "key"):
                 (certs / f"old.{kind}").write_bytes((certs / f"bob.{kind}").read_bytes())

@@ -107,7 +107,11 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> str:
     addresses = [f"127.0.0.1:{port}", f"127.0.0.1:{port + 100}"]
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(tmp_path_factory.mktemp("program")), *addresses],
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60, check=False,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=60,
+        check=False,
     )
     return done.stdout
 
@@ -220,7 +224,10 @@ def test_a_forked_child_does_not_keep_the_directory_of_a_parent_that_was_killed(
 def test_a_forked_child_uses_a_store_unless_its_parent_had_one_open(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", FORKED, str(tmp_path)],
-        stdout=subprocess.PIPE, text=True, timeout=200, check=True,
+        stdout=subprocess.PIPE,
+        text=True,
+        timeout=200,
+        check=True,
     )
     first, refused, last = done.stdout.splitlines()
     assert first == last == "closed"
@@ -235,7 +242,9 @@ def test_an_error_about_a_locked_directory_names_a_running_process(tmp_path: Pat
     with (tmp_path / "lock").open("r+") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         child = subprocess.Popen(
-            [sys.executable, "-c", holder], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            [sys.executable, "-c", holder],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
             pass_fds=[lock.fileno()],
         )
     with child:

@@ -109,8 +109,11 @@ def test_everything_written_is_there_after_reopening(tmp_path: Path) -> None:
         ReplicaIdentity(GroupId(0), ReplicaId(10)), MEMBERS, HardState(Term(9)), Index(0), 1
     )
     assert second == StoredReplica(
-        ReplicaIdentity(GROUP, ReplicaId(17)), Membership((ReplicaId(1),)),
-        HardState(Term(3), ReplicaId(2), Index(2)), Index(2), 1,
+        ReplicaIdentity(GROUP, ReplicaId(17)),
+        Membership((ReplicaId(1),)),
+        HardState(Term(3), ReplicaId(2), Index(2)),
+        Index(2),
+        1,
     )
     assert log_of(store, GROUP) == [(3, 1, b"3/1"), (3, 2, b"3/2"), (3, 3, b"3/3")]
     assert store.log(GROUP).term(Index(3)) == 3
@@ -217,9 +220,16 @@ def test_scan_gives_the_rows_within_bounds_in_both_directions(opened: Opened) ->
     everything = [(b"", b"0"), (b"a", b"1"), (b"b", b"2"), (b"c", b"3"), (b"\xff\xff", b"4")]
     for view in (opened.store.state(GROUP, 1), opened.store.state_snapshot(GROUP, 1)):
         for start, end, expected in (
-            (b"", None, everything), (b"b", None, everything[2:]), (b"", b"b", everything[:2]),
-            (b"a", b"c", everything[1:3]), (b"aa", b"bb", everything[2:3]), (b"c", b"a", []),
-            (b"a", b"a", []), (b"d", None, everything[4:]), (b"d", b"e", []), (b"", b"", []),
+            (b"", None, everything),
+            (b"b", None, everything[2:]),
+            (b"", b"b", everything[:2]),
+            (b"a", b"c", everything[1:3]),
+            (b"aa", b"bb", everything[2:3]),
+            (b"c", b"a", []),
+            (b"a", b"a", []),
+            (b"d", None, everything[4:]),
+            (b"d", b"e", []),
+            (b"", b"", []),
         ):
             assert list(view.scan(start, end)) == expected
             assert list(view.scan(start, end, reverse=True)) == expected[::-1]
