@@ -20,8 +20,8 @@ PLANTED = {
         "--real --founders 1 --steps lose-disk --count 3 --seeds 0-7",
         "has no leader|have no leader",
         [
-            (HEALTH, "if is_stuck else", "if False else"),
-            (HEALTH, "if _has_lost_its_name(node) else", "if False else"),
+            (HEALTH, "if is_stuck\n", "if False\n"),
+            (HEALTH, "if _has_lost_its_name(node)\n", "if False\n"),
             ("shards/engine/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
             ("shards/runtime/peers/membership.py", "if not needy:", "if True:"),
             ("ops/nodes/host_processes.py", "if is_kept(directory):", "if False:"),

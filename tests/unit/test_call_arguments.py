@@ -38,6 +38,7 @@ VARIADIC = {
     "partial",
     "pick",
     "publish",
+    "reported_as",
     "shuffle",
     "warning",
 }

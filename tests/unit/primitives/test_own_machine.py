@@ -769,10 +769,10 @@ def test_a_call_that_names_another_class_or_only_a_version_is_refused() -> None:
             caller._send(
                 "bid",
                 auction._primitive,
-                MachineMachine.TYPE,
-                1,
-                [name, version, "bid"],
-                encode_value(["vase", 5]),
+                type=MachineMachine.TYPE,
+                op=1,
+                args=[name, version, "bid"],
+                body=encode_value(["vase", 5]),
             )
     assert auction.ask("items") == []
 
