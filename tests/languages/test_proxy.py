@@ -115,7 +115,7 @@ def test_wrong_settings_are_reported_at_the_start(tmp_path):
 def test_the_proxy_loads_no_store_and_nothing_of_etcds_port():
     program = "import sys, quorate.ops.proxy.running; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True)
-    assert not [name for name in ("rocksdict", "shards.etcd", "shards.engine") if name in loaded]
+    assert not [name for name in ("rocksdict", "frontends.etcd", "engine.engine") if name in loaded]
 
 
 @pytest.mark.long("languages")
