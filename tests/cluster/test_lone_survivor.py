@@ -109,7 +109,7 @@ def test_a_recovery_that_is_interrupted_at_any_step_can_be_repeated(data, monkey
     break_manifest(data)
     left, rename = tables(data), Path.rename
 
-    def interrupted(*_):
+    def interrupted(*_, **__):
         raise KeyboardInterrupt
 
     for step in [
