@@ -25,7 +25,7 @@ from quorate.bench.load.runs.subjects import Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
 
 pytestmark = pytest.mark.long("laboratory")
-NATIVE = Path(__file__).resolve().parents[4] / "bench" / "peers" / "native"
+NATIVE = Path(__file__).resolve().parents[4] / "bench" / "load" / "peers" / "native"
 BY_NAME = {subject.name: subject for subject in SUBJECTS}
 SYNCING = ("etcd", "etcd-native", "zookeeper", "zookeeper-native", "floor")
 
