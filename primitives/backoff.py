@@ -1,4 +1,4 @@
-"""Exponential backoff, for every loop that retries."""
+"""Exponential backoff for loops that sleep. The session core cannot sleep, and has ``Backoff`` instead."""
 
 from __future__ import annotations
 

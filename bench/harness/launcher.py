@@ -79,7 +79,7 @@ def wait_until(holds: Callable[[], object], what: str, poll_seconds: float = 0.0
     while not holds():
         if time.monotonic() > deadline:
             raise RuntimeError(f"timed out after {WAIT_SECONDS:g} s while waiting until {what}")
-        time.sleep(poll_seconds)
+        time.sleep(poll_seconds)  # The condition is about another process, which sends no event.
 
 
 def last_words(log: Path, start: int = 0, lines: int = 1) -> str:
@@ -116,7 +116,7 @@ class Child:
         while not is_ready():
             if self.process.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"{name} does not start: {self.said()[-1000:]}")
-            time.sleep(_POLL_SECONDS)
+            time.sleep(_POLL_SECONDS)  # A server does not signal that it is ready.
 
     def wait(self, seconds: float) -> int:
         """Returns the exit code. Kills a process that still runs after ``seconds``, and then raises

@@ -388,7 +388,7 @@ class _Host:
             self._ready.set()
 
     def problems(self) -> dict[str, str]:
-        """The conditions for the host to be ready, each with what is wrong."""
+        """The conditions for the host to be ready, each with its problem."""
         found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
         is_stopping = self.scope.cancel_called or self._first.name not in found
         return {**found, "stopping": "the host is about to stop" if is_stopping else ""}

@@ -1,4 +1,4 @@
-"""Runs the proxy, until it is told to stop and no program needs it any more.
+"""Runs the proxy, until it gets a stop signal and no program needs it any more.
 
 Callers show a secret. One that has it acts with the proxy's certificate and token.
 """

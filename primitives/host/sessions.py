@@ -301,7 +301,7 @@ class SessionTable:
     def of_client(self, slot: int, session_id: bytes, number: int) -> Session | None:
         """Returns the live session for which a client uses ``number`` in a slot, or None."""
         own = self.alive.get(number)
-        # No client is told the number of an inherited session, so a match with one is a coincidence.
+        # The group never sends a client an inherited session's number, so a match is a coincidence.
         if own is not None and (own.id != session_id or own.is_inherited):
             own = None
         if own is not None and slot in own.dedups:

@@ -29,13 +29,13 @@ def run(arguments: argparse.Namespace) -> None:
     with nodes(arguments.port, arguments.groups) as cluster:
         others = cluster.url(*STAYED)
         with BackgroundWriters(others, arguments.callers, arguments.pause_ms / 1000) as writers:
-            time.sleep(SETTLE_SECONDS)
+            time.sleep(SETTLE_SECONDS)  # Keeps the writers' start out of the measurement.
             show(f"usual: {writers.measure(arguments.seconds)}")
             cluster.end(AWAY)
             began = time.monotonic()
             cluster.run(put_all, others, arguments.entries, arguments.value_bytes, arguments.keys)
             show(f"{arguments.entries} entries written in {time.monotonic() - began:.1f} s")
-            time.sleep(SETTLE_SECONDS)
+            time.sleep(SETTLE_SECONDS)  # The same for the aftermath of these writes.
             show(f"one node away: {writers.measure(arguments.seconds)}")
             began = time.monotonic()
             ready_s = cluster.serve(AWAY)

@@ -1,7 +1,7 @@
 """The simulated network: hosts, their listeners, the routes between hosts, and faults.
 
-A host is one boot of a node, or one client. If its process dies, the system closes its sockets. If its
-host dies, nobody is notified. The next boot has the same name.
+A host is one boot of a node, or one client. If its process dies, the system closes its sockets. If the
+whole host dies, no peer is notified. The next boot has the same name.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ class Host:
         del self.sockets[descriptor]
 
     def die(self, *, silently: bool) -> None:
-        """Ends the process; ``silently``: together with its host, so that nobody is notified."""
+        """Ends the process; ``silently``: together with its host, so that no peer is notified."""
         self.is_dead = True
         for socket in list(self.sockets.values()):
             if silently:

@@ -41,5 +41,5 @@ class TrioRuntime:
             async with trio.open_nursery() as nursery:
                 for call in calls:
                     nursery.start_soon(call)
-        except ExceptionGroup as group:
+        except ExceptionGroup as group:  # Workloads catch plain errors, as under the other simulator.
             raise group.exceptions[0] from None

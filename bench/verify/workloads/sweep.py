@@ -128,7 +128,7 @@ class SweepWorkload(ScriptedWorkload):
 
 
 async def listing(handle: Any) -> list[Any]:
-    """The events by which a new watch lists what is there."""
+    """The events by which a new watch lists the existing items."""
     found = []
     async with handle.watch(initial=True, progress=True) as events:
         while (event := await anext(events)).kind != "progress":

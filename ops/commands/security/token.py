@@ -76,7 +76,7 @@ async def create(
             await administer(client, "token-add", *token, *ends)
     except BaseException:
         if file is not None:
-            file.unlink(missing_ok=True)  # noqa: ASYNC240
+            file.unlink(missing_ok=True)  # noqa: ASYNC240 - a cancelled task could not await it
         raise
     record = {"id": token.id, "user": user}
     if file is None:
