@@ -266,6 +266,10 @@ class Gateway:
         refused = self._logins.unauthenticated_calls + self.port.unauthenticated_calls
         return ApiCounts(self.port.door, refused, watches=self._usage.watches)
 
+    def alarms(self) -> list[str]:
+        """The names of the alarms that are raised in the key space."""
+        return sorted({alarm.name for alarm in self._alarms.raised()})
+
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
         """The key space, with the watches and the waiting calls that the engine does not count."""
         feed, usage, key_space = self._feed, self._usage, self._source.primitive

@@ -41,6 +41,10 @@ class DatabaseProcess:
         return self._roles.problem
 
     @property
+    def warning(self) -> str:
+        return self._roles.warning
+
+    @property
     def commits(self) -> Durations:
         return self._roles.commits
 

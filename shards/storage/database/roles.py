@@ -172,6 +172,8 @@ class Roles:
         self.role = LOADING
         self.problem = ""
         """Why the process can neither serve nor take over at present; empty if it can."""
+        self.warning = ""
+        """Why the journal's conversion is overdue. ``migration.py`` sets it."""
         self.doubt = ""
         """The node sets it if a client has seen more. That is normal if this process was deposed."""
         self.lost_writes = ""
