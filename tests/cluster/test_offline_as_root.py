@@ -34,8 +34,8 @@ def test_offline_commands_leave_every_file_to_the_owner_of_the_directory(tmp_pat
         os.chown(path, USER, USER)
     for words in (
         ("check", "data", str(data)),
-        ("recover", str(data), "--yes"),
-        ("snapshot", "restore", str(tmp_path / "backup"), str(empty), "--name", "n1"),
+        ("recover", str(data), "--lock-wait=0", "--yes"),
+        ("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), str(empty), "--name", "n1"),
     ):
         run(*words)
         assert of_others(data) + of_others(empty) == [], words

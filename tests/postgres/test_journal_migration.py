@@ -14,6 +14,7 @@ from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.primitives.levels import LEVEL
 from quorate.shards.storage.database.journal import FORMAT, JournalError, Refused, Report, finish
 from tests.compat.former import ON_DATABASE, take_former_release
+from tests.fixtures.make_journal import OPTIONS
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
@@ -170,3 +171,15 @@ def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_pa
         cluster.start(0)
         check_cluster(cluster.url, writes.acknowledged)
         assert neighbours.finish()
+
+
+@pytest.mark.cluster
+@pytest.mark.long("scenarios")
+def test_status_tells_that_the_conversion_has_failed(former, server, tmp_path):
+    server.run(
+        "psql", "-Xq", "-d", server.url, "-c", "CREATE VIEW quorate.v AS SELECT seq FROM quorate.journal"
+    )
+    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema="quorate") as cluster:
+        assert command("recover", *cluster.place, "--lock-wait=0", "--yes").returncode == 0
+        cluster.start(0)
+        wait_until(lambda: "converting the journal has failed" in command("status", url=cluster.url).stdout)

@@ -43,7 +43,7 @@ from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
 from quorate.ops.commands.cluster.columns import PROCESSES, process_rows
 from quorate.ops.nodes.hosts import Address, bind_error, host_of
-from quorate.ops.nodes.options import check_node_name
+from quorate.ops.nodes.options import check_node_name, etcd_flags
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.client.client import Client
@@ -52,7 +52,7 @@ from quorate.router.wire.answers import Cluster, ClusterMember, MemberChange
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.replica.system.hosts import host_of_node, suffix_of
-from quorate.shards.replica.system.node_labels import set_by_users
+from quorate.shards.replica.system.node_labels import etcd_addresses, set_by_users
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
@@ -133,6 +133,7 @@ async def add(
         host = host_of(host)
     listen, peer = _new_addresses(host, addresses)
     command = _joining(common, nodes, name, str(listen), str(peer))
+    command += etcd_flags(_new_etcd_addresses(host, nodes, {*addresses, listen, peer}))
     if zones := sorted({node["labels"][ZONE] for node in nodes if ZONE in node["labels"]}):
         notice(f"add --label {ZONE}=NAME to the command; the other nodes are in {', '.join(zones)}")
     return await write_result(common.write, Answer({"name": name, "command": command}, command))
@@ -153,6 +154,26 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
         if used.isdisjoint((client, peer)) and all(map(_is_free, found)):
             return found
         client, peer = client + 2, peer + 2
+
+
+def _new_etcd_addresses(host: str, nodes: Sequence[ClusterMember], taken: set[Address]) -> dict[str, Address]:
+    """Free addresses for a node at ``host``, by each namespace for which other nodes serve the etcd API."""
+    served = [
+        (namespace, Address(*split_address(text)))
+        for node in nodes
+        for namespace, text in etcd_addresses(node["labels"]).items()
+    ]
+    taken = taken | {address for _, address in served}
+    found: dict[str, Address] = {}
+    for namespace, usual in dict(reversed(served)).items():
+        if usual.loopback and not Address(host, 0).loopback:
+            found[namespace] = usual  # Only programs on the node's own host may use it.
+            continue
+        address = Address(host, usual.port)
+        while address in taken or address in found.values() or not _is_free(address):
+            address = Address(host, address.port + 1 if address.port < _PORT_MAX else _PORT_MIN)
+        found[namespace] = address
+    return found
 
 
 def _is_free(address: Address) -> bool:
@@ -308,6 +329,7 @@ async def replace(
             return await write_result(common.write, Answer(answer))
         if successor is None:
             command = _joining(common, cluster["nodes"], found["name"], found["client"], found["peer"])
+            command += etcd_flags(etcd_addresses(found["labels"]))
             for label, value in set_by_users(found["labels"]):
                 command += f" --label {shlex.quote(f'{label}={value}')}"
             count = len(_with_processes(cluster, found))

@@ -7038,8 +7038,7 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 // and values that are given as text are encoded as UTF-8.
 //
 // Every earlier revision can be read until Compact. Reading an older one fails with [ErrCompacted]. After a
-// restore from a backup, and if the key space is deleted and created again, the revisions continue at least
-// 1,000,000,000 higher.
+// restore from a backup, and if the key space is deleted and created again, the revisions skip far ahead.
 //
 // Programs that need no compatibility with etcd are better served by KV. Every call waits for the cluster and
 // fails with QuorateError if that fails. While the session lives, a write takes effect exactly once. Read

@@ -116,11 +116,12 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
 
     new = configs(tmp_path / "new", "n1", groups=16)
     data = Path(new["n1"].data)
-    _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5))
+    _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5), lock_wait_s=0)
     assert restored.sessions > 0
     async with members(new) as replicas, replicas["n1"].client() as client:
         with trio.fail_after(120):
             during_moves = (await saving.save(client, directory)).path
+            assert restoring.verify(during_moves).entries < 2 * summary.entries, "a restore adds no entries"
             await check(client)
             async with client.lock("lock") as grant:
                 assert grant.token > token
@@ -137,7 +138,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
     assert restoring.newest(directory) == during_moves
 
     new = configs(tmp_path / "newer", "n7")
-    restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes())
+    restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes(), lock_wait_s=0)
     async with members(new) as replicas, replicas["n7"].client() as client:
         with trio.fail_after(120):
             assert [await client.counter(name).get() for name in COUNTERS] == list(range(len(COUNTERS)))
@@ -285,12 +286,12 @@ def test_a_failed_restore_leaves_the_directory_as_it_was(backup: Path, tmp_path:
     backup.write_bytes(backup.read_bytes()[:-1])
     data = tmp_path / "data"
     with pytest.raises(BackupDamaged):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert not data.exists()
     data.mkdir()
     (data / "rocks").mkdir()
     with pytest.raises(Failure, match="has a store already"):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert (data / "rocks").exists()
 
 
@@ -303,7 +304,7 @@ def test_what_a_killed_restore_has_left_serves_no_node_and_is_replaced(backup: P
     with pytest.raises(DirectoryRefused, match="run `quorate snapshot restore` again"):
         StoreDirectory.open(data, "n1")
     with pytest.raises(Failure, match="lacks 16384 of 16384 slots"):  # So it began anew.
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert os.listdir(data) == []
 
 
@@ -450,5 +451,5 @@ def test_a_restore_refuses_a_directory_with_data_of_a_further_process(
     (data / "+2").mkdir()
     (data / "+2" / left).touch()
     with pytest.raises(Failure, match="may have the last copy"):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert (data / "store").exists()
