@@ -122,6 +122,7 @@ class Call:
         "serial",
         "size",
         "slot",
+        "spread",
         "token",
         "trace",
         "type",
@@ -164,6 +165,8 @@ class Call:
         self.primitive: PrimitiveId = CATALOG_ID
         self.key: bytes | None = None
         self.partition = 0
+        self.spread = 0
+        """The number of partitions that ``partition`` is one of; 0 for a pinned primitive."""
         self.slot = SlotId(0)
         self.group = -1
         """The group that the call was routed to; negative before that."""

@@ -10,7 +10,7 @@ from typing import Any
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning, together
-from quorate.primitives.handles.many import Walk, everywhere, head, query_all
+from quorate.primitives.handles.many import Walk, by_partition, everywhere, head, query_all, until_current
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -119,7 +119,9 @@ class Set(KeyedHandle):
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
         fails, some elements may have been removed."""
-        encoded = _encoded(elements)
+        return await until_current(self._ref, partial(self._retain_all, _encoded(elements)))
+
+    async def _retain_all(self, encoded: list[bytes]) -> int:
         partitions = await self._port.partitions(self._ref)
         if partitions is None:
             return 0
@@ -160,8 +162,7 @@ class Set(KeyedHandle):
                 start += len(part)
             return total
 
-        spread = await self._port.spread(self._ref, encoded, create=create) if encoded else None
-        return sum(await together([partial(send, *part) for part in spread or ()]))
+        return sum(await by_partition(self._port, self._ref, encoded, send, create=create))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of elements. The partitions are counted separately, not atomically."""
