@@ -36,8 +36,6 @@ RECORD_OVERHEAD_BYTES: Final = COMMAND_HEADER.size + 16
 """The size of a request without its arguments and body, approximately."""
 NO_ARGUMENTS: Final = b"\x80"
 """The encoded envelope of a call without arguments."""
-_ELECTION: Final = 22
-"""The type's number. Its module is imported only by programs that use it."""
 _DEAD_MIN: Final = 32
 """A queue keeps at least this many cancelled calls before it drops them."""
 
@@ -232,7 +230,7 @@ class Call:
     def is_only_a_wait(self) -> bool:
         """Whether it waits for something that a withdrawal or the session's end takes back. That is
         not so for a deferred command on names, or one that stores its body, except for a candidacy."""
-        return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == _ELECTION)
+        return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == Type.ELECTION)
 
     def unwrap(self) -> Answer | None:
         """Returns a finished call's answer, or raises its error."""
