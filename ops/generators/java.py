@@ -368,6 +368,8 @@ class _Writer:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if method.name in rules.WAITING:
             chain.append(".waiting()")
+        if f"{service.name}.{method.name}" in rules.REPEATABLE:
+            chain.append(".harmless()")
         if method.name in NEIGHBOURS:
             chain.append(".ofAllKeys()")
         if method.name == "tail":

@@ -47,7 +47,8 @@ def start(node, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "name", ["basics", *(pytest.param(one, marks=long) for one in ("bulk", "cancels", "attempts"))]
+    "name",
+    ["basics", *(pytest.param(one, marks=long) for one in ("bulk", "cancels", "attempts", "namespaces"))],
 )
 def test_the_scenario_holds(start, name):
     with start(name) as process:

@@ -58,6 +58,12 @@ func is(t *testing.T, err, want error) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
+func TestANamespaceIsTheWholePathOfTheURL(t *testing.T) {
+	var r route
+	is(t, r.parse("quorate+grpc://127.0.0.1:1/a/b%2Fc#d+%zz/"), nil)
+	same(t, r.Namespace, "a/b/c#d+%zz")
+}
+
 func TestLargeCallsAreDividedOrRefused(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	m, all := MapOf[int, string](c, "bulk"), map[int]string{}
@@ -175,10 +181,13 @@ func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
 			must(value.Set(ctx, 0)) // What does not exist has no position.
 			filled := MapOf[string, int](c, "map-"+signal.String())
 			must(filled.Put(ctx, "a", 1))
+			latch := c.Latch("latch-" + signal.String())
+			must(latch.CountDown(ctx))
 			events, grant := value.Watch(ctx), must(lock.Acquire(ctx))
 			work := grant.Context()
 			is(t, syscall.Kill(pid, syscall.SIGSTOP), nil)
-			reads := make(chan error, 4)
+			reads := make(chan error, 5)
+			go func() { reads <- latch.Wait(ctx) }()
 			go func() { _, err := filled.Exists(ctx); reads <- err }()
 			go func() { _, _, err := filled.Position(ctx); reads <- err }()
 			go func() { _, err := filled.WaitFor(ctx, []string{"a"}); reads <- err }()

@@ -5409,7 +5409,7 @@ func (h Latch) CountDown(ctx context.Context, options ...Option) (int64, error) 
 	return h.Step().CountDown(options...).run(ctx)
 }
 
-var methodLatch_Wait = method{path: "/quorate.v1.LatchService/Wait", takes: true}
+var methodLatch_Wait = method{path: "/quorate.v1.LatchService/Wait", reads: true, takes: true}
 
 // Wait is [Latch.Wait] as a step.
 func (h LatchSteps) Wait() *Step[struct{}] {
@@ -5966,7 +5966,7 @@ func (h LogSteps[V]) Save(consumer string, next int64, options ...Option) *Step[
 }
 
 // Save saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-// WithBack is true: then the consumer gets entries again.
+// WithBack is true: then the consumer gets entries again. Stop it first, or it overwrites this.
 //
 // Options: [WithBack].
 func (h Log[V]) Save(ctx context.Context, consumer string, next int64, options ...Option) error {

@@ -134,6 +134,13 @@ public class Scenarios {
         assert Thread.interrupted() && client.lock("lock").acquire().isValid();
     }
 
+    static void namespaces() {
+        try (var byUrl = Quorate.builder().url(System.getenv("QUORATE_URL") + "/a/b%2Fc#d+%zz/").connect();
+             var byName = Quorate.builder().namespace("a/b/c#d+%zz").connect()) {
+            assert byUrl.counter("c").increment() == 1 && byName.counter("c").increment() == 2;
+        }
+    }
+
     static void connects() { client.reach(); }
 
     static void outage() throws Exception {
@@ -144,6 +151,8 @@ public class Scenarios {
         var take = client.queue("empty", Long.class).async().take();
         var results = client.map("m" + UUID.randomUUID(), String.class, Long.class);
         var result = results.async().waitFor(List.of("a"));
+        var latch = client.latch("g" + UUID.randomUUID());
+        var opened = latch.async().await();
         var tail = client.log("empty log", Long.class).tail();
         assert tail.poll(Duration.ofMillis(200)).isEmpty();
         value.set(1L);
@@ -156,6 +165,8 @@ public class Scenarios {
         unsent.join();
         results.put("a", 1L);
         assert result.join().get("a") == 1;
+        latch.countDown();
+        opened.join();
         fails(UnavailableException.class, tail::next); // A second one would have a gap.
         assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
     }
