@@ -681,7 +681,7 @@ class Map(KeyedHandle[V]):
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read atomically.
+        of one partition is read atomically. In Python, a text means its characters.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
@@ -1055,6 +1055,7 @@ class Set(KeyedHandle):
     ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
+        In Python, a text means its characters, here and in the other calls on several elements.
         """
         return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
 
@@ -1139,7 +1140,8 @@ class Queue(Handle, Generic[V]):
     def offer_many(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
-        ``offered`` says how many elements were appended before.
+        ``offered`` says how many elements were appended before. In Python, a text means its characters,
+        and a dict its keys.
         """
         return self._call(timeout, "offer_many", self._copied(values))
 
@@ -1360,7 +1362,8 @@ class List(Handle, Generic[V]):
 
     def extend(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect.
+        the call fails, the first commands may have taken effect. In Python, a text means its
+        characters.
         """
         return self._call(timeout, "extend", self._copied(values))
 
@@ -2716,6 +2719,9 @@ class Log(Handle, Generic[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
+        In Python, threads or threads may share the iterator, and the saved position stays before each entry
+        until the one that got it asks again.
+
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
@@ -2723,7 +2729,7 @@ class Log(Handle, Generic[V]):
 
     def save(self, consumer: str, next: int, *, back: bool = False, timeout: float | None = None) -> None:
         """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-        ``back`` is true: then the consumer gets entries again.
+        ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this.
         """
         return self._call(timeout, "save", consumer, next, back=back)
 

@@ -376,6 +376,7 @@ def _config_mismatch(ref: Reference, found: Found, asked: int) -> ConfigMismatch
     text = f"{shown_name(ref.name)} exists with {had}, not {wanted}; leave {option} out to use it as it is"
     if not found.config:
         text += f", or delete it and give {option} in every program: the first one to use it gave none"
+        text += " (deleting erases its contents)"
     return ConfigMismatch(text)
 
 

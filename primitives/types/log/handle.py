@@ -425,8 +425,8 @@ class Log(PinnedHandle[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
-        Python's tasks or threads may share the iterator. An entry is then done when the one that got it asks
-        again, and the saved position stays before it until then.
+        In Python, tasks or threads may share the iterator, and the saved position stays before each entry
+        until the one that got it asks again.
 
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.

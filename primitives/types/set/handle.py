@@ -107,7 +107,8 @@ class Set(KeyedHandle):
 
     async def add_all(self, elements: Iterable[Key], *, ttl: float | None = None) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
-        elements of one partition and is atomic. If the call fails, some elements may have been added."""
+        elements of one partition and is atomic. If the call fails, some elements may have been added.
+        In Python, a text means its characters, here and in the other calls on several elements."""
         return await self._many(Op.ADD_ALL, elements, [to_ttl_ms(ttl)], create=True)
 
     async def discard_all(self, elements: Iterable[Key]) -> int:

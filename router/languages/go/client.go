@@ -134,7 +134,8 @@ func (c Config) Connect(ctx context.Context, url string) (*Client, error) {
 }
 
 // Close ends all grants, releases them, and stops a proxy that the client has started. It waits a few seconds
-// at most; what it could not release expires. It always returns nil.
+// at most; what it could not release expires. A lock with a delay stays closed for that long. It
+// always returns nil.
 func (h *Client) Close() error {
 	h.link.close()
 	<-h.link.closed
