@@ -181,7 +181,7 @@ def test_a_second_restore_of_a_backup_repeats_no_revision_of_the_etcd_api(tmp_pa
             with quorate.blocking.connect(url) as client:
                 for space, before in list(revisions.items()):
                     revisions[space] = client.etcd(space).put("a", "2")
-                    assert revisions[space] > before
+                    assert before < revisions[space] < 10**14, "Lua's cjson writes only 14 digits"
             run("snapshot", "save", str(tmp_path / f"after {name}"), url=url)
     finally:
         node.end()
