@@ -73,6 +73,8 @@ class Reading:
         self._reader: Final = BackupReader(path)
         self._about: dict[str, Any] = {}
         self._groups: Final[dict[GroupId, Group]] = {}
+        self.removed: Final[list[GroupId]] = []
+        """After all steps: the groups that were removed while they were saved. Others have their slots."""
 
     def steps(self) -> Iterator[tuple[Group, list[tuple[bytes, bytes]]]]:
         """Yields each group once without rows, when it begins, and then with each batch of its rows. Raises
@@ -119,9 +121,9 @@ class Reading:
 
     def _check(self) -> None:
         path = self._reader.path
-        parts = [str(one.group) for one in self._groups.values() if not one.is_whole]
-        if parts:
-            raise BackupDamaged(f"{path} has only a part of group {', '.join(parts)}")
+        self.removed.extend(one.group for one in self._groups.values() if not one.is_whole)
+        for group in self.removed:
+            del self._groups[group]
         missing = slots_missing(one.slots for one in self._groups.values())
         if missing or SYSTEM_GROUP not in self._groups or not self._about:
             raise BackupDamaged(f"{path} lacks a part of the cluster")
@@ -217,6 +219,8 @@ def fill(
             restoring.add(group.group, rows)
         else:
             restoring.begin(group.group)
+    for removed in reading.removed:
+        restoring.drop(removed)
     summary = reading.summary()
     now_s = time.time()
     cluster_id = successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))

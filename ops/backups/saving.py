@@ -222,6 +222,9 @@ class Saving:
         """Saves the state of a group. Raises :class:`_Lost` if that has to begin again."""
         _, head = await anext(rows)
         await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
+        # A reader forgets the earlier state of the group here, even if this one is never finished.
+        self._heads.pop(group, None)
+        self._sizes.pop(group, None)
         chunk: list[bytes] = []
         keys: list[bytes] = []
         chunk_size = count = entries = size = 0

@@ -98,12 +98,16 @@ class Restoring:
 
     def begin(self, group: GroupId) -> None:
         """Begins with a group's rows. If it had some already, they were read too early and are deleted."""
-        previous = self._epochs.get(group)
-        self._epochs[group] = 1 if previous is None else previous + 1
-        if previous is not None:
-            batch = self._batch()
-            batch.drop_state(group, previous)
-            self._write(batch)
+        previous = self._epochs.get(group, 0)
+        if previous:
+            self.drop(group)
+        self._epochs[group] = previous + 1
+
+    def drop(self, group: GroupId) -> None:
+        """Deletes the rows of a group."""
+        batch = self._batch()
+        batch.drop_state(group, self._epochs.pop(group))
+        self._write(batch)
 
     def add(self, group: GroupId, rows: Rows) -> None:
         """Adds rows to a group."""

@@ -23,7 +23,9 @@ from quorate.ops.backups.archive import (
     chunk_path,
 )
 from quorate.ops.backups.retention import backups_in, next_backup, remove_old
+from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
+from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.engine.snapshots.backups import StateHead, encode_state_end, encode_state_head
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
@@ -145,6 +147,36 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
             assert [await client.map("map").get(key) for key in KEYS] == [{"of": key} for key in KEYS]
             async with client.lock("lock") as grant:
                 assert grant.token > token
+
+
+@pytest.mark.long("scenarios")
+@pytest.mark.cluster
+async def test_a_backup_restores_though_a_group_was_removed_while_it_was_saved(tmp_path: Path) -> None:
+    backup, kinds = tmp_path / "cluster.backup", []
+    values = {key: os.urandom(400_000) for key in KEYS}
+    async with members(configs(tmp_path, "n1")) as replicas, replicas["n1"].client() as client:
+        await client.map("map").put_many(values)
+        with trio.fail_after(120), backup.open("wb") as file:
+            writer = BackupWriter(file, None)
+
+            async def add(kind: int, content: bytes) -> None:
+                writer.add(kind, content)
+                kinds.append(kind)
+                if kinds == [Kind.ABOUT, Kind.GROUP, Kind.ROWS]:
+                    await administer(client, "group-remove", -1, 1)
+                    await until_slots_rest(client)
+
+            await saving.Saving(client, add, lambda _: None).run()
+            writer.end()
+    assert kinds.count(Kind.GROUP) > kinds.count(Kind.GROUP_END), "the removal has cut off a group"
+
+    new = configs(tmp_path / "new", "n1")
+    summary, _ = restoring.restore(backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
+    assert summary.groups == 2
+    async with members(new) as replicas, replicas["n1"].client() as client:
+        with trio.fail_after(120):
+            assert {key: await client.map("map").get(key) for key in KEYS} == values
+            assert set((await client.shard_map()).groups) - {0} == {2, 3}
 
 
 @pytest.mark.cluster
