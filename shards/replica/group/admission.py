@@ -18,7 +18,7 @@ from quorate.primitives.registry import machines
 from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
 from quorate.primitives.types.machine.machine import MachineMachine
-from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import (
     SESSION_TIMEOUT_MS_MAX,
     SESSION_TIMEOUT_MS_MIN,
@@ -48,6 +48,8 @@ ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
 """Offset of the value in the answer to a query for an entry."""
 _SIZES_BYTES: Final = 6
 """In a batch, for each command: the lengths of its arguments (2 bytes) and of its body (4 bytes)."""
+NO_PRIMITIVE: Final = PrimitiveId(SlotId(1), Revision(0))
+"""An id that no primitive has."""
 UNKNOWN: Final = -1
 """The number of partitions is not known here."""
 PRIMITIVES_KEPT_MAX: Final = 4096
