@@ -280,6 +280,10 @@ class Intake:
         queued = [(record, origin) for _, record, origin in self.proposals]
         return [*self._applying.waiters.unapplied(), *queued]
 
+    def has_unapplied(self, part: int) -> bool:
+        """Whether this leader has taken a record from that part of a node, and not applied it."""
+        return any(origin.connection == part for _, origin in self._unapplied())
+
     def expire(self, numbers: Sequence[int]) -> None:
         """Queues the end of live sessions. Before each, it returns the elements that its client never got."""
         applying, applier = self._applying, self._applier
