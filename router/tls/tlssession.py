@@ -20,6 +20,10 @@ _RECORD_BYTES: Final = 16 * 1024
 shrink."""
 _FIRST_BYTES: Final = frozenset(range(20, 25))
 """With what a TLS record begins. A frame of Quorate begins with 0."""
+_NOT_A_NODE: Final = (
+    "its certificate is not a node's, since it lacks server authentication in its extended key usage; "
+    "create one with `quorate cert node`"
+)
 
 
 class TlsSession:
@@ -48,9 +52,10 @@ class TlsSession:
         accepts_tokens: bool = False,
         is_for_etcd: bool = False,
     ) -> None:
-        """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
-        was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
-        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the etcd API."""
+        """``host`` is the host that was dialled, which must show a node's certificate that names it. None:
+        this is a node that was dialled. With ``accepts_tokens``, the other end may have no certificate, if
+        the credentials permit that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the
+        etcd API."""
         self._credentials: Final = credentials
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
@@ -69,7 +74,7 @@ class TlsSession:
         self.certificate: Certificate | None = None
         """The other end's, once the handshake is complete; None if it has shown none."""
         self._fault = ""
-        """Why that certificate cannot be read."""
+        """Why that certificate cannot be read, or is not that of a dialled node."""
         self.is_open = False
         """Whether the handshake is complete."""
         self.has_ended = False
@@ -169,3 +174,7 @@ class TlsSession:
             self.certificate = self._credentials.shown(self._tls)
         except ValueError as error:
             self._fault = str(error)
+            return
+        # OpenSSL takes a certificate without an extended key usage for a server's. Here it is a client's.
+        if self._host is not None and not (self.certificate is not None and self.certificate.is_for_servers):
+            self._fault = _NOT_A_NODE
