@@ -3897,7 +3897,8 @@ func (h GroupSteps[K, V]) Join(id K, options ...Option) *Step[*Membership[K, V]]
 // WithGrace: if the lease is lost, the member stays in the group for this many seconds, marked as lost. If it
 // joins again meanwhile, it gets the messages that wait for it. Without WithGrace it leaves at once.
 //
-// A cancelled call leaves no member behind, which may take up to a second.
+// A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk, only
+// a lost member can join, with metadata that is no larger.
 //
 // Options: [WithMetadata], [WithGrace] ([Forever]: never).
 func (h Group[K, V]) Join(ctx context.Context, id K, options ...Option) (*Membership[K, V], error) {
