@@ -33,6 +33,8 @@ class Caller(NamedTuple):
     access control is off."""
     via: str = ""
     """The host of the node or standby that has passed its connection on; empty if it has connected itself."""
+    uses_tls: bool = False
+    """Whether its connection does. Only the caller that a connection shows says so, not that of a token."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")

@@ -537,8 +537,7 @@ class Gateway:
         else:
             await self._logins.caller(peer, self._logins.reading, is_local=True)
             header = self._header(0)
-        shown = peer.caller  # Over TLS it has a certificate, or needs a token in its place.
-        members = self._cluster.members(uses_tls=bool(shown.user or shown.is_trusted or shown.needs_token))
+        members = self._cluster.members(uses_tls=peer.caller.uses_tls)
         return encode("MemberListResponse", {"header": header, "members": list(members)})
 
     async def _status(self, peer: Peer, data: bytes) -> bytes:

@@ -144,7 +144,7 @@ class Door:
 
     def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
         """The connection uses TLS, and its client has shown this certificate. Returns why it is refused."""
-        visit.certificate = certificate
+        visit.certificate, visit.shown = certificate, visit.shown._replace(uses_tls=True)
         if certificate is None:
             visit.shown = visit.shown._replace(needs_token=True)
         else:
