@@ -31,6 +31,7 @@ from typing import BinaryIO, Final, NamedTuple
 from quorate.primitives.host.catalog import REMAINS
 from quorate.primitives.host.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
+from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"
@@ -165,7 +166,7 @@ def chunk_path(chunks: Path, digest: bytes) -> Path:
 
 def write_durably(path: Path, content: bytes) -> None:
     """Writes a file that only its owner can read, and syncs it, but not its directory."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    descriptor = open_to_write(path)
     with open(descriptor, "wb") as file:
         file.write(content)
         file.flush()
