@@ -176,3 +176,27 @@ async def test_a_connection_with_tls_says_so_whatever_its_certificate_names(tmp_
     assert not visit.shown.uses_tls
     visits.door.certify(visit, None if name is None else shown)
     assert visit.shown.uses_tls
+
+
+@pytest.mark.parametrize("inside", [0, 5, 18])
+@pytest.mark.parametrize("same", ["address", "user"])
+async def test_no_caller_fills_a_port_with_clients_inside_the_process(inside, same):
+    """Each session at the port for gRPC is such a client."""
+    visits = Visits(20, 18, 18)
+
+    def enter(number):
+        caller = (
+            Caller("10.0.0.1", f"user {number}") if same == "address" else Caller(f"10.0.1.{number}", "app")
+        )
+        visit = visits.door.enter(caller, lambda denial: None)
+        if number >= inside:
+            visits.door.count_address(visit)
+        visits.door.admit(visit, caller, visit.end)
+        return visit
+
+    entered = [enter(number) for number in range(18)]
+    with pytest.raises(Denied, match="already has 18 connections"):
+        enter(18)
+    visits.enter(19, "10.0.0.2", user="root")
+    visits.door.leave(entered[0])
+    enter(20)
