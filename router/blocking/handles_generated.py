@@ -45,56 +45,12 @@ from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
 
 __all__ = [
-    "Acquirer",
-    "Barrier",
-    "Client",
-    "Counter",
-    "CounterMap",
-    "Election",
-    "Entering",
-    "Etcd",
-    "Grant",
-    "Group",
-    "Handle",
-    "Held",
-    "HeldLocks",
-    "IdGenerator",
-    "Items",
-    "KeyGrant",
-    "KeyLock",
-    "KeyedHandle",
-    "Kv",
-    "KvLease",
-    "Latch",
-    "List",
-    "Lock",
-    "Locks",
-    "Log",
-    "Machine",
-    "Map",
-    "Membership",
-    "Multimap",
-    "Permit",
-    "Queue",
-    "ReadGrant",
-    "ReadLock",
-    "ReadWriteLock",
-    "Round",
-    "Semaphore",
-    "Session",
-    "Set",
-    "SortedMap",
-    "SortedSet",
-    "Task",
-    "Term",
-    "Together",
-    "Tree",
-    "Value",
-    "Watch",
-    "Work",
-    "WorkQueue",
-    "WriteGrant",
-    "WriteLock",
+    "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Grant",
+    "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock", "KeyedHandle",
+    "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map", "Membership", "Multimap",
+    "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round", "Semaphore", "Session", "Set",
+    "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value", "Watch", "Work", "WorkQueue",
+    "WriteGrant", "WriteLock",
 ]
 
 
@@ -102,14 +58,8 @@ class TypedOpeners(Remote):
     """One method for each type, which returns a handle."""
 
     def map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Map[V]:
         """The map ``name``; see :class:`Map`."""
         return self._open(
@@ -121,93 +71,57 @@ class TypedOpeners(Remote):
         return self._open("counter", name, namespace=namespace, read=read)
 
     def lock(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        reentrant: bool = False,
-        delay: float | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Lock:
         """The lock ``name``; see :class:`Lock`."""
         return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
 
     def value(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Value[V]:
         """The value ``name``; see :class:`Value`."""
         return self._open("value", name, namespace=namespace, type=type, read=read)
 
     def set(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> Set:
         """The set ``name``; see :class:`Set`."""
         return self._open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
 
     def queue(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        capacity: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None, read: ReadLevel = LINEARIZABLE
     ) -> Queue[V]:
         """The queue ``name``; see :class:`Queue`."""
         return self._open("queue", name, namespace=namespace, type=type, capacity=capacity, read=read)
 
     def election(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Election[V]:
         """The election ``name``; see :class:`Election`."""
         return self._open("election", name, namespace=namespace, type=type, read=read)
 
     def list(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> List[V]:
         """The list ``name``; see :class:`List`."""
         return self._open("list", name, namespace=namespace, type=type, read=read)
 
     def work_queue(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        attempts: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None, read: ReadLevel = LINEARIZABLE
     ) -> WorkQueue[V]:
         """The work queue ``name``; see :class:`WorkQueue`."""
         return self._open("work_queue", name, namespace=namespace, type=type, attempts=attempts, read=read)
 
     def semaphore(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        permits: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, permits: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Semaphore:
         """The semaphore ``name``; see :class:`Semaphore`."""
         return self._open("semaphore", name, namespace=namespace, permits=permits, read=read)
@@ -219,13 +133,8 @@ class TypedOpeners(Remote):
         return self._open("read_write_lock", name, namespace=namespace, read=read)
 
     def counter_map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> CounterMap:
         """The counter map ``name``; see :class:`CounterMap`."""
         return self._open(
@@ -233,14 +142,8 @@ class TypedOpeners(Remote):
         )
 
     def multimap(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Multimap[V]:
         """The multimap ``name``; see :class:`Multimap`."""
         return self._open(
@@ -248,55 +151,29 @@ class TypedOpeners(Remote):
         )
 
     def group(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        message_type: TypeForm[M] = UNTYPED,
-        reply_type: TypeForm[R] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Group[V, M, R]:
         """The group ``name``; see :class:`Group`."""
         return self._open(
-            "group",
-            name,
-            namespace=namespace,
-            type=type,
-            message_type=message_type,
-            reply_type=reply_type,
-            read=read,
+            "group", name, namespace=namespace, type=type, message_type=message_type, reply_type=reply_type,
+            read=read
         )
 
     def sorted_map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> SortedMap[V]:
         """The sorted map ``name``; see :class:`SortedMap`."""
         return self._open(
-            "sorted_map",
-            name,
-            namespace=namespace,
-            type=type,
-            partitions=partitions,
-            pinned=pinned,
-            read=read,
+            "sorted_map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned,
+            read=read
         )
 
     def sorted_set(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> SortedSet:
         """The sorted set ``name``; see :class:`SortedSet`."""
         return self._open(
@@ -304,23 +181,15 @@ class TypedOpeners(Remote):
         )
 
     def latch(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        count: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, count: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Latch:
         """The latch ``name``; see :class:`Latch`."""
         return self._open("latch", name, namespace=namespace, count=count, read=read)
 
     def barrier(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        parties: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, parties: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Barrier:
         """The barrier ``name``; see :class:`Barrier`."""
         return self._open("barrier", name, namespace=namespace, parties=parties, read=read)
@@ -332,45 +201,29 @@ class TypedOpeners(Remote):
         return self._open("id_generator", name, namespace=namespace, block=block, read=read)
 
     def log(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Log[V]:
         """The log ``name``; see :class:`Log`."""
         return self._open("log", name, namespace=namespace, type=type, read=read)
 
     def machine(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        kind: type | str | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Machine:
         """The machine ``name``; see :class:`Machine`."""
         return self._open("machine", name, namespace=namespace, kind=kind, read=read)
 
     def tree(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Tree[V]:
         """The tree ``name``; see :class:`Tree`."""
         return self._open("tree", name, namespace=namespace, type=type, read=read)
 
     def kv(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Kv[V]:
         """The kv ``name``; see :class:`Kv`."""
         return self._open("kv", name, namespace=namespace, type=type, read=read)
@@ -446,13 +299,8 @@ class Client(Openers, ClientBase):
         return self._call(timeout, "exists", name, namespace=namespace)
 
     def primitives(
-        self,
-        prefix: str = "",
-        type: str | None = None,
-        *,
-        namespace: str | None = None,
-        together: str | None = None,
-        timeout: float | None = None,
+        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
+        together: str | None = None, timeout: float | None = None
     ) -> Items[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
@@ -585,16 +433,9 @@ class KeyedHandle(Handle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -612,15 +453,8 @@ class KeyedHandle(Handle, Generic[V]):
         first event.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -663,12 +497,8 @@ class Map(KeyedHandle[V]):
 
     @overload
     def get(
-        self: Map[Never],
-        key: Key,
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self: Map[Never], key: Key, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def get(
@@ -698,13 +528,8 @@ class Map(KeyedHandle[V]):
         return self._call(timeout, "contains", key, read=read)
 
     def put(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: float | None = None,
-        session: bool = False,
-        timeout: float | None = None,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`.
@@ -712,38 +537,22 @@ class Map(KeyedHandle[V]):
         return self._call(timeout, "put", key, value, ttl=ttl, session=session)
 
     def get_and_put(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: float | None = None,
-        session: bool = False,
-        timeout: float | None = None,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
     ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
         return self._call(timeout, "get_and_put", key, value, ttl=ttl, session=session)
 
     def put_if_absent(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: float | None = None,
-        session: bool = False,
-        timeout: float | None = None,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, ttl=ttl, session=session)
 
     def replace(
-        self,
-        key: Key,
-        value: V,
-        *,
-        revision: int,
-        ttl: float | None = None,
-        session: bool = False,
-        timeout: float | None = None,
+        self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, ttl=ttl, session=session)
@@ -836,42 +645,22 @@ class Map(KeyedHandle[V]):
 
     @overload
     def compute(
-        self: Map[Never],
-        key: Key,
-        function: Callable[[Any], Any],
-        default: Any = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
+        ttl: float | None = None, timeout: float | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self,
-        key: Key,
-        function: Callable[[V | None], V],
-        default: None = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> V: ...
     @overload
     def compute(
-        self,
-        key: Key,
-        function: Callable[[V | D], V],
-        default: D,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> V: ...
     def compute(
-        self,
-        key: Key,
-        function: Callable[[Any], V],
-        default: Any = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry
@@ -1100,11 +889,8 @@ class Value(Handle, Generic[V]):
 
     @overload
     def get(
-        self: Value[Never],
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self: Value[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def get(
@@ -1128,12 +914,8 @@ class Value(Handle, Generic[V]):
 
     @overload
     def get_and_set(
-        self: Value[Never],
-        value: Any,
-        default: Any = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self: Value[Never], value: Any, default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def get_and_set(
@@ -1170,38 +952,22 @@ class Value(Handle, Generic[V]):
 
     @overload
     def compute(
-        self: Value[Never],
-        function: Callable[[Any], Any],
-        default: Any = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self,
-        function: Callable[[V | None], V],
-        default: None = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> V: ...
     @overload
     def compute(
-        self,
-        function: Callable[[V | D], V],
-        default: D,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> V: ...
     def compute(
-        self,
-        function: Callable[[Any], V],
-        default: Any = None,
-        *,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
     ) -> Any:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set
@@ -1215,27 +981,16 @@ class Value(Handle, Generic[V]):
         return self._call(timeout, "unset", revision=revision)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -1411,11 +1166,8 @@ class Queue(Handle, Generic[V]):
 
     @overload
     def peek(
-        self: Queue[Never],
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self: Queue[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def peek(
@@ -1450,14 +1202,8 @@ class Queue(Handle, Generic[V]):
         return self._iterate(None, "__aiter__")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
         returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
@@ -1465,13 +1211,8 @@ class Queue(Handle, Generic[V]):
         :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -1547,12 +1288,8 @@ class Election(Handle, Generic[V]):
         return self._iterate(timeout, "observe")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: float | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with election.watch() as events``. Their kinds are
         ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
@@ -1673,12 +1410,8 @@ class List(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def slice(
-        self,
-        start: int = 0,
-        stop: int | None = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
         the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If
@@ -1691,14 +1424,8 @@ class List(Handle, Generic[V]):
         return self._iterate(None, "__aiter__")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
@@ -1709,13 +1436,8 @@ class List(Handle, Generic[V]):
         ``listed`` like ``inserted``.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -1765,13 +1487,8 @@ class WorkQueue(Handle, Generic[V]):
     """
 
     def submit(
-        self,
-        value: V,
-        *,
-        priority: int = 0,
-        delay: float = 0.0,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, value: V, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        timeout: float | None = None
     ) -> int:
         """Adds a task and returns its id. Workers get it after ``delay`` seconds. The time for which the
         cluster is down does not count.
@@ -1783,13 +1500,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl)
 
     def submit_many(
-        self,
-        values: Iterable[V],
-        *,
-        priority: int = 0,
-        delay: float = 0.0,
-        ttl: float | None = None,
-        timeout: float | None = None,
+        self, values: Iterable[V], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        timeout: float | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
@@ -1799,12 +1511,8 @@ class WorkQueue(Handle, Generic[V]):
         )
 
     def work(
-        self,
-        n: int = 1,
-        *,
-        limit: float | None = None,
-        retry_in: float | None = 1.0,
-        timeout: float | None = None,
+        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
+        timeout: float | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
@@ -1841,12 +1549,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in)
 
     def take_many(
-        self,
-        n: int,
-        *,
-        limit: float | None = None,
-        retry_in: float | None = 1.0,
-        timeout: float | None = None,
+        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
+        timeout: float | None = None
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
@@ -1860,13 +1564,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "complete_many", self._inners(tasks))
 
     def set_limits(
-        self,
-        *,
-        rate: int | None = None,
-        per: float = 1.0,
-        burst: int | None = None,
-        running: int | None = None,
-        timeout: float | None = None,
+        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        running: int | None = None, timeout: float | None = None
     ) -> None:
         """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
 
@@ -1929,14 +1628,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
@@ -1945,13 +1638,8 @@ class WorkQueue(Handle, Generic[V]):
         of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -2361,16 +2049,9 @@ class Multimap(Handle, Generic[V]):
         return self._iterate(timeout, "keys", read=read)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = True,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = True, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
 
@@ -2383,15 +2064,8 @@ class Multimap(Handle, Generic[V]):
         removed.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -2502,13 +2176,8 @@ class Group(Handle, Generic[V, M, R]):
         return self._call(timeout, "send_all", value)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
         id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new metadata;
@@ -2516,7 +2185,8 @@ class Group(Handle, Generic[V, M, R]):
         :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout, "watch", position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -2593,13 +2263,8 @@ class SortedMap(Map[V]):
         return self._call(timeout, "pop_last")
 
     def append(
-        self,
-        prefix: str | bytes,
-        value: V,
-        *,
-        ttl: float | None = None,
-        session: bool = False,
-        timeout: float | None = None,
+        self, prefix: str | bytes, value: V, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
@@ -2612,14 +2277,8 @@ class SortedMap(Map[V]):
         return self._call(timeout, "append", prefix, value, ttl=ttl, session=session)
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -2631,13 +2290,8 @@ class SortedMap(Map[V]):
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
@@ -2645,15 +2299,9 @@ class SortedMap(Map[V]):
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Items[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later
@@ -2676,13 +2324,8 @@ class SortedMap(Map[V]):
         return self._iterate(timeout, "values", read=read)
 
     def count(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without that.
@@ -2690,12 +2333,8 @@ class SortedMap(Map[V]):
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
@@ -2783,14 +2422,8 @@ class SortedSet(Set):
         return self._call(timeout, "append", prefix, ttl=ttl)
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
@@ -2802,27 +2435,16 @@ class SortedSet(Set):
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Items[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later
@@ -2837,13 +2459,8 @@ class SortedSet(Set):
         return self._iterate(timeout, "elements", read=read)
 
     def count(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without that.
@@ -2851,12 +2468,8 @@ class SortedSet(Set):
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
     ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
@@ -3146,12 +2759,8 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def retain(
-        self,
-        *,
-        entries: int | None = None,
-        size: int | None = None,
-        age: float | None = None,
-        timeout: float | None = None,
+        self, *, entries: int | None = None, size: int | None = None, age: float | None = None,
+        timeout: float | None = None
     ) -> None:
         """Sets the log's retention limits: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
@@ -3168,20 +2777,16 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "size", read=read)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
         removed. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout, "watch", position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3203,32 +2808,22 @@ class Machine(Handle):
         return self._call(timeout, "call", command, *arguments)
 
     def ask(
-        self, query: str, *arguments: codec.Value, read: ReadLevel | None = None, timeout: float | None = None
+        self, query: str, *arguments: codec.Value, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist."""
         return self._call(timeout, "ask", query, *arguments, read=read)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch:
         """Watches what the machine emits from now on: ``with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3270,14 +2865,8 @@ class Tree(Handle, Generic[V]):
     """
 
     def create(
-        self,
-        path: str,
-        value: V | None = None,
-        *,
-        recursive: bool = False,
-        session: bool = False,
-        sequential: bool = False,
-        timeout: float | None = None,
+        self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
+        sequential: bool = False, timeout: float | None = None
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
@@ -3303,12 +2892,8 @@ class Tree(Handle, Generic[V]):
 
     @overload
     def get(
-        self: Tree[Never],
-        path: str,
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self: Tree[Never], path: str, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any: ...
     @overload
     def get(
@@ -3345,7 +2930,8 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "set", path, value, revision=revision)
 
     def remove(
-        self, path: str, *, recursive: bool = False, revision: int | None = None, timeout: float | None = None
+        self, path: str, *, recursive: bool = False, revision: int | None = None,
+        timeout: float | None = None
     ) -> bool:
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
@@ -3380,15 +2966,9 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def watch(
-        self,
-        path: str = "/",
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, path: str = "/", *, position: Position | None = None, initial: bool = False,
+        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: float | None = None
     ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
@@ -3397,14 +2977,8 @@ class Tree(Handle, Generic[V]):
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            path,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", path, position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3451,42 +3025,22 @@ class Kv(Handle, Generic[V]):
 
     @overload
     def get(
-        self: Kv[Never],
-        key: Key,
-        default: Any = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> Any: ...
     @overload
     def get(
-        self,
-        key: Key,
-        default: None = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: Key, default: None = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> V | None: ...
     @overload
     def get(
-        self,
-        key: Key,
-        default: D,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> V | D: ...
     def get(
-        self,
-        key: Key,
-        default: Any = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision. Raises Unreadable if the stored bytes are not a valid value.
@@ -3494,12 +3048,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
     def entry(
-        self,
-        key: Key,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
@@ -3507,12 +3057,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "entry", key, revision=revision, read=read)
 
     def contains(
-        self,
-        key: Key,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return self._call(timeout, "contains", key, revision=revision, read=read)
@@ -3533,13 +3079,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self,
-        key: Key,
-        value: V,
-        *,
-        revision: int,
-        lease: Numbered | int | None = None,
-        timeout: float | None = None,
+        self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None,
+        timeout: float | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
@@ -3551,12 +3092,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "remove", key, revision=revision)
 
     def transact(
-        self,
-        checks: Iterable[Check],
-        then: Iterable[AnyStep],
-        otherwise: Iterable[AnyStep] = (),
-        *,
-        timeout: float | None = None,
+        self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
+        timeout: float | None = None
     ) -> TransactionResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
         Without checks it runs ``then``.
@@ -3573,15 +3110,9 @@ class Kv(Handle, Generic[V]):
         )
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
@@ -3594,14 +3125,8 @@ class Kv(Handle, Generic[V]):
         )
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
@@ -3611,30 +3136,16 @@ class Kv(Handle, Generic[V]):
         )
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
         """
         return self._iterate(
-            timeout,
-            "pages",
-            start,
-            end,
-            prefix=prefix,
-            revision=revision,
-            limit=limit,
-            reverse=reverse,
-            read=read,
+            timeout, "pages", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
         )
 
     def items(
@@ -3650,14 +3161,8 @@ class Kv(Handle, Generic[V]):
         return self._iterate(timeout, "keys", revision=revision, read=read)
 
     def size(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
@@ -3665,12 +3170,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: float | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
     ) -> bool:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically, however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
@@ -3723,17 +3224,9 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "history", read=read)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: float | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
+        position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -3747,16 +3240,8 @@ class Kv(Handle, Generic[V]):
         watch of a key or a prefix gets this event only if the range has such keys.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            revision=revision,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, revision=revision, position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -3796,13 +3281,8 @@ class Etcd(Handle):
     """
 
     def get(
-        self,
-        key: str | bytes,
-        default: bytes | None = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
     ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision.
@@ -3810,12 +3290,8 @@ class Etcd(Handle):
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
     def entry(
-        self,
-        key: str | bytes,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> EtcdEntry | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
@@ -3837,13 +3313,8 @@ class Etcd(Handle):
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self,
-        key: str | bytes,
-        value: str | bytes,
-        *,
-        revision: int,
-        lease: int = 0,
-        timeout: float | None = None,
+        self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
+        timeout: float | None = None
     ) -> bool:
         """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
         whether it did.
@@ -3857,12 +3328,8 @@ class Etcd(Handle):
         return self._call(timeout, "remove", key, revision=revision)
 
     def transact(
-        self,
-        checks: Iterable[EtcdCheck],
-        then: Iterable[Any],
-        otherwise: Iterable[Any] = (),
-        *,
-        timeout: float | None = None,
+        self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
+        timeout: float | None = None
     ) -> EtcdResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
 
@@ -3876,16 +3343,9 @@ class Etcd(Handle):
         )
 
     def range(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
     ) -> Items[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``for``. None is no bound. ``limit`` is the most entries to return.
@@ -3895,26 +3355,14 @@ class Etcd(Handle):
         are read in pages, so Compacted is raised five seconds after that revision was compacted.
         """
         return self._iterate(
-            timeout,
-            "range",
-            start,
-            end,
-            prefix=prefix,
-            revision=revision,
-            limit=limit,
-            reverse=reverse,
-            read=read,
+            timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
         )
 
     def size(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: float | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
@@ -3922,12 +3370,8 @@ class Etcd(Handle):
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
     def remove_range(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: float | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, timeout: float | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
         Returns how many there were. Without an argument it removes all entries.
@@ -3980,16 +3424,9 @@ class Etcd(Handle):
         return self._call(timeout, "history", read=read)
 
     def watch(
-        self,
-        key: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        position: Position | None = None,
-        timeout: float | None = None,
+        self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None, timeout: float | None = None
     ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -4001,15 +3438,8 @@ class Etcd(Handle):
         one by a lease that has ended.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            revision=revision,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
-            position=position,
+            timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes, position=position
         )
 
 
@@ -4201,7 +3631,7 @@ class Task(Held, Generic[V]):
     @property
     def value(self) -> V:
         """The value that was submitted; a ``quorate.Unreadable`` if another client sent bytes that are not a
-        valid value.
+                valid value.
         """
         return self._find().value
 
