@@ -53,9 +53,8 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 REQUESTS_A_TICK_MAX: Final = 200
 """Requests that a node accepts between two ticks."""
 _CHECKED: Final = encode_answer(Code.OK, 0)
-_AT_ONCE: Final = frozenset(("group", "group-transfer", "backup"))
-"""Operations of a group's leader that are about its replica, and help while the group has no quorum. A backup
-waits by itself until the leader has applied everything."""
+_AT_ONCE: Final = frozenset(("group", "group-transfer"))
+"""Operations of a group's leader that are about its replica, and help while the group has no quorum."""
 
 
 class Administration:
@@ -275,7 +274,8 @@ class Administration:
     def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         """Runs a request about a group that this node leads, as soon as it has everything that the group has
         acknowledged. Raises :class:`Refusal`."""
-        if operation in _AT_ONCE:
+        continues_backup = operation == "backup" and arguments[1:] != [0]  # Piece 0 has fixed its state.
+        if operation in _AT_ONCE or continues_backup:
             self._run_now(origin, driver, operation, arguments)
             return
         asked = driver.group, operation, arguments
