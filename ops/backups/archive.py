@@ -124,11 +124,6 @@ class BackupWriter:
                 sync_directory(folder)
         self.add(Kind.END, self._heads.digest())
 
-    @property
-    def shared_paths(self) -> list[Path]:
-        """The folders of this backup's chunks, and the chunks that it has brought."""
-        return [*self._folders, *self._created]
-
     def abandon(self) -> None:
         """Deletes the chunks that this backup has brought. They could fill the disk for all later ones."""
         for path in self._created:

@@ -8,7 +8,7 @@ import os
 import secrets
 import struct
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
@@ -25,6 +25,7 @@ from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
 from quorate.shards.node.offline.restoring import slots_missing
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
 from quorate.shards.storage.store.small_file import sync_directory
 
 CHUNK_BYTES: Final = 512 << 10
@@ -79,9 +80,8 @@ async def save(
             except BaseException:
                 writer.abandon()
                 raise
-            finally:
-                if chunks is not None:
-                    _give_to_owner(target, [file.fileno(), chunks, *writer.shared_paths])
+        if chunks is not None:
+            give_to_owner(target, lambda name: name == path.name)
         if chunks is not None and keep is not None:
             remove_old(target, keep, path)
     return Saved(path, saving.groups, saving.entries, saving.size, writer.written_bytes)
@@ -90,6 +90,8 @@ async def save(
 @contextmanager
 def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
     """The path of the new backup, and of the chunks that it shares with others, if any."""
+    if target.is_symlink():
+        refuse_links(target.parent, lambda name: name == target.name)
     if not target.is_dir():
         if target.exists() and not target.is_file():  # The new file would take its place.
             raise Failure(f"{target} is a device or a pipe: save the backup to a file or a directory")
@@ -102,33 +104,30 @@ def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
 @contextmanager
 def locked(directory: Path) -> Iterator[None]:
     """Locks a directory, so that no other process saves or removes backups there. Raises Failure."""
+    refuse_links(directory, _is_of_backups)
     try:
-        lock = DirectoryLock(directory / "lock")
+        # The owner's scheduled backups must be able to use what root leaves.
+        lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_of_backups))
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
         raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
     try:
-        _give_to_owner(directory, [directory / "lock"])
+        give_to_owner(directory, lambda name: name == "lock")
         yield
     finally:
         lock.release()
 
 
-def _give_to_owner(directory: Path, files: Sequence[Path | int]) -> None:
-    """As root, gives files to the directory's owner, whose scheduled backups could not use them otherwise."""
-    owner = directory.stat()
-    if os.geteuid() == 0 != owner.st_uid:
-        for file in files:
-            # A chunk may be gone again, and some network file systems refuse root.
-            with suppress(FileNotFoundError, PermissionError):
-                os.chown(file, owner.st_uid, owner.st_gid, follow_symlinks=isinstance(file, int))
+def _is_of_backups(name: str) -> bool:
+    """Whether saving or removing backups writes to this entry of their directory."""
+    return name in ("lock", CHUNKS)
 
 
 @contextmanager
 def _new_file(path: Path) -> Iterator[BinaryIO]:
     """A file that gets its name at the end of the block, when it is durable. After an error there is none."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600), "wb") as file:
+    with open(open_to_write(part, os.O_WRONLY), "wb") as file:
         if not _is_mine(file, part):
             raise Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
         try:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.ops.backups import saving
 from quorate.ops.backups.archive import write_durably
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.shards.node.access_recovery import leave_token
@@ -68,6 +69,11 @@ def test_root_gives_away_only_the_nodes_files_and_follows_no_link(tmp_path: Path
     assert {(data / name).stat().st_uid for name in ("store", "lock", "rocks", "rocks/CURRENT")} == {USER}
 
 
+def save_file(data: Path) -> None:
+    with saving._destination(data / "backup") as (path, _), saving._new_file(path) as file:
+        file.write(b"backup")
+
+
 WRITERS: dict[str, Callable[[Path], object]] = {
     "new-administrator.part": lambda data: leave_token(data, new_token("recovery")[1]),
     "lock": lambda data: DirectoryLock(data / "lock"),
@@ -77,6 +83,8 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "rows/rocks/LOG": lock_directory,
     "+1/lock": lock_directory,
     "chunk.new": lambda data: write_durably(data / "chunk.new", b"chunk"),
+    "chunks/ab/cd": lambda data: saving.locked(data).__enter__(),
+    f".backup{saving.PART_SUFFIX}": save_file,
 }
 """By the place of a link: what would write there."""
 
@@ -106,7 +114,7 @@ def test_root_follows_a_users_link_only_to_that_users_files(tmp_path: Path) -> N
     (data / "backup").symlink_to(tmp_path / "missing")
     for path in (data, data / "+1", data / "backup"):
         os.lchown(path, USER, USER)
-    for write in (lock_directory,):
+    for write in (lock_directory, save_file):
         with pytest.raises((OSError, DirectoryRefused), match="root follows no link"):
             write(data)
     os.chown(disk, USER, USER)
@@ -123,4 +131,4 @@ def test_one_module_creates_the_files_of_nodes_and_backups_and_gives_them_away()
         if unguarded.search(path.read_text())
     }
     # The last writes into a folder that it has just created.
-    assert found == {"foreign_folders.py", "saving.py", "recovery.py"}
+    assert found == {"foreign_folders.py", "recovery.py"}
