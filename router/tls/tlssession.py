@@ -52,10 +52,9 @@ class TlsSession:
         accepts_tokens: bool = False,
         is_for_etcd: bool = False,
     ) -> None:
-        """``host`` is the host that was dialled, which must show a node's certificate that names it. None:
-        this is a node that was dialled. With ``accepts_tokens``, the other end may have no certificate, if
-        the credentials permit that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the
-        etcd API."""
+        """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
+        was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
+        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the etcd API."""
         self._credentials: Final = credentials
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
@@ -176,5 +175,6 @@ class TlsSession:
             self._fault = str(error)
             return
         # OpenSSL takes a certificate without an extended key usage for a server's. Here it is a client's.
-        if self._host is not None and not (self.certificate is not None and self.certificate.is_for_servers):
+        is_node = self.certificate is not None and self.certificate.is_for_servers
+        if self._host is not None and self._credentials.is_of_node and not is_node:
             self._fault = _NOT_A_NODE

@@ -1,10 +1,7 @@
 """A node with TLS, for clients whose CA file has a list of revoked certificates."""
 
 import shutil
-import socketserver
-import ssl
-import threading
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import parse_qsl
 
@@ -14,39 +11,18 @@ from cryptography.hazmat.primitives import serialization as form
 from quorate.ops.nodes.issuing import create_client, revoke
 from quorate.ops.nodes.new_tokens import new_token
 from tests.helpers.devprocess import Dev, free_port
-from tests.helpers.odd_certificates import sign_without_usage
 from tests.helpers.revocations import respelled_list
 
 REVOKED = "the node's certificate was revoked"
-REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER format", "is not a node's")
+REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER format")
 """Why clients refuse each URL but the first."""
 
 
 @contextmanager
-def posing_as_node(folder):
-    """Yields the port of a server that shows a client's certificate."""
-    files, context = sign_without_usage(folder), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(files.cert, files.key)
-    context.set_alpn_protocols(["h2"])
-
-    def shake_hands(connection, address, server):
-        with suppress(OSError):  # The client refuses it.
-            context.wrap_socket(connection, server_side=True).close()
-
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), shake_hands) as server:
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            yield server.server_address[1]
-        finally:
-            server.shutdown()
-
-
-@contextmanager
 def revoking(folder):
-    """Yields six URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
-    the second also the node. The third is the first with a wrong signature under its list. The next two
-    revoke the node in a list that spells its issuer otherwise, and in one in DER format. The last leads to a
-    server with a client's certificate."""
+    """Yields five URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
+    the second also the node. The third is the first with a wrong signature under its list. The last two
+    revoke the node in a list that spells its issuer otherwise, and in one in DER format."""
     port = free_port(1)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
         files = dict(parse_qsl(dev.wait_for(r"ready: .*\?(\S+)")[1]))
@@ -70,6 +46,4 @@ def revoking(folder):
         (folder / "mixed").write_bytes(ca.encode() + other.public_bytes(form.Encoding.DER))
         options = f"cert={files['cert']}&key={folder}/sec1&token_file={folder}/token&ca={folder}"
         url = f"quorates+grpc://127.0.0.1:{port}?{options}"
-        urls = [f"{url}/{name}" for name in ("earlier", "ca.crt", "forged", "respelled", "mixed")]
-        with posing_as_node(folder) as other_port:
-            yield [*urls, f"quorates+grpc://127.0.0.1:{other_port}?{options}/earlier"]
+        yield [f"{url}/{name}" for name in ("earlier", "ca.crt", "forged", "respelled", "mixed")]

@@ -19,7 +19,7 @@ import (
 
 func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	if r.TLS != nil {
-		return forNodes(r.TLS.Clone()), nil
+		return credentials.NewTLS(r.TLS), nil
 	}
 	file := func(name string) string {
 		return cmp.Or(r.query.Get(name), os.Getenv("QUORATE_TLS_"+strings.ToUpper(name)))
@@ -39,21 +39,7 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	return forNodes(config), nil
-}
-
-// forNodes refuses a certificate without an extended key usage. Go takes it for a server's; it is a client's.
-func forNodes(config *tls.Config) credentials.TransportCredentials {
-	next := config.VerifyConnection
-	config.VerifyConnection = func(state tls.ConnectionState) error {
-		if !slices.Contains(state.PeerCertificates[0].ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
-			return errors.New("its certificate is not a node's; create one with `quorate cert node`")
-		} else if next == nil {
-			return nil
-		}
-		return next(state)
-	}
-	return credentials.NewTLS(config)
+	return credentials.NewTLS(config), nil
 }
 
 // readFile reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16.

@@ -1,4 +1,4 @@
-"""Every dial of a node or a Python client accepts only a node's certificate."""
+"""A node that dials accepts only a node's certificate. A client accepts any server's."""
 
 import re
 from pathlib import Path
@@ -13,13 +13,13 @@ from quorate.router.tls.tlssession import TlsSession
 from tests.helpers.odd_certificates import sign_without_usage
 
 
-def dial(own: Tls, other: Tls) -> None:
-    dialling, dialled = TlsSession(Credentials(own), "127.0.0.1"), TlsSession(Credentials(other), None)
+def dial(own: Credentials, other: Tls) -> None:
+    dialling, dialled = TlsSession(own, "127.0.0.1"), TlsSession(Credentials(other), None)
     dialling.advance(dialled.advance(dialling.advance(b"")))
     assert dialling.is_open
 
 
-def test_a_dialled_host_must_show_the_certificate_of_a_node(tmp_path):
+def test_only_a_node_demands_the_certificate_of_a_node(tmp_path):
     create_ca(tmp_path, 1)
     create_node(tmp_path, "n1", ("127.0.0.1",), 1)
     create_client(tmp_path, "alice", 1)
@@ -27,10 +27,11 @@ def test_a_dialled_host_must_show_the_certificate_of_a_node(tmp_path):
         Tls(tmp_path / "ca.crt", tmp_path / f"{name}.crt", tmp_path / f"{name}.key")
         for name in ("n1", "alice")
     )
-    for own in (node, client):
-        dial(own, node)
-        with pytest.raises(TlsFailed, match="its certificate is not a node's"):
-            dial(own, sign_without_usage(tmp_path))
+    of_node = Credentials(node, is_of_node=True)
+    dial(of_node, node)
+    with pytest.raises(TlsFailed, match="its certificate is not a node's"):
+        dial(of_node, sign_without_usage(tmp_path))
+    dial(Credentials(client), sign_without_usage(tmp_path))
 
 
 def test_no_dial_passes_by_that_check():

@@ -35,7 +35,6 @@ import javax.net.ssl.TrustManagerFactory;
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
-    private static final String SERVER_AUTHENTICATION = "1.3.6.1.5.5.7.3.1";
     private final CertificateFactory reader;
     private final List<X509CRL> lists = new ArrayList<>();
     private final List<X509Certificate> cas = new ArrayList<>();
@@ -122,16 +121,6 @@ final class Tls extends PKIXCertPathChecker {
         return out.toByteArray();
     }
 
-    /** Java takes a certificate without an extended key usage for a server's. Here it is a client's. */
-    private static boolean isOfNode(X509Certificate certificate) throws CertPathValidatorException {
-        try {
-            var usage = certificate.getExtendedKeyUsage();
-            return usage != null && usage.contains(SERVER_AUTHENTICATION);
-        } catch (GeneralSecurityException error) {
-            throw new CertPathValidatorException(error);
-        }
-    }
-
     @Override
     public void check(Certificate shown, Collection<String> extensions) throws CertPathValidatorException {
         var certificate = (X509Certificate) shown;
@@ -145,10 +134,6 @@ final class Tls extends PKIXCertPathChecker {
             if (list.isRevoked(shown)) {
                 throw new CertPathValidatorException("the node's certificate was revoked");
             }
-        }
-        if (certificate.getBasicConstraints() < 0 && !isOfNode(certificate)) {
-            throw new CertPathValidatorException(
-                "its certificate is not a node's; create one with `quorate cert node`");
         }
         above = certificate;
     }
