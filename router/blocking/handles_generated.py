@@ -1516,7 +1516,8 @@ class WorkQueue(Handle, Generic[V]):
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
-        block for each in a task group to work on several at once.
+        block for each in a task group to work on several at once. A task that is lost, removed or past
+        its timeout counts only while its block runs.
 
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
