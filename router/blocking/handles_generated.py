@@ -1068,7 +1068,8 @@ class Set(KeyedHandle):
     def retain_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-        fails, some elements may have been removed.
+        fails, some elements may have been removed. In Python, a text means its characters: to keep one
+        text, pass a list with it.
         """
         return self._call(timeout, "retain_all", self._copied(elements))
 

@@ -119,7 +119,8 @@ class Set(KeyedHandle):
     async def retain_all(self, elements: Iterable[Key]) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-        fails, some elements may have been removed."""
+        fails, some elements may have been removed. In Python, a text means its characters: to keep one
+        text, pass a list with it."""
         return await until_current(self._ref, partial(self._retain_all, _encoded(elements)))
 
     async def _retain_all(self, encoded: list[bytes]) -> int:
