@@ -23,7 +23,7 @@ from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
 from quorate.shards.node.offline.recovering import NUMBERS_SKIPPED, Survivor
 from quorate.shards.node.offline.restoring import Restored, Wishes
-from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
 from quorate.shards.storage.database.cache import CacheDirectory
@@ -44,7 +44,7 @@ from quorate.shards.storage.database.replacing import replace, seize
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.database.steps import NODE_NAME, Identity
 from quorate.shards.storage.store.directory import DirectoryRefused
-from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
@@ -73,9 +73,15 @@ def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
     with (
         reported_as(Failure, JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged),
         closing(DatabaseConnection(url, PATIENCE_S)) as connection,
-        closing(CacheDirectory(None, StoreSettings())) as cache,
+        closing(CacheDirectory(None, OFFLINE)) as cache,
     ):
-        yield _Workplace(PostgresJournal(connection, schema), cache)
+        try:
+            yield _Workplace(PostgresJournal(connection, schema), cache)
+        except StoreFull:
+            raise Failure(
+                f"the disk of {cache.path.parent} has no space left for a temporary copy of the data: free "
+                "some or set TMPDIR to a larger disk, and run the command again"
+            ) from None
 
 
 def restore(
@@ -95,7 +101,7 @@ def restore(
         wishes = Wishes(groups, ordering=RAFT)  # The number of replicas stays, for the way back to Raft.
         try:
             summary, restored, admission = fill(path, store, NODE_NAME, store_id, wishes)
-        except BackupDamaged:
+        except (BackupDamaged, StoreFailed):
             notice(f"the schema {schema} waits for another restore; to free it, run {journal.removal}")
             raise
         locks.outlast(restored.lease_ms)

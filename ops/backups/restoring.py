@@ -31,7 +31,7 @@ from quorate.shards.node.offline.restoring import Restored, Restoring, Wishes, s
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_further_stores
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 _PAUSE_S: Final = 0.01
 _GROUP_BYTES: Final = 4
@@ -200,7 +200,7 @@ def restore(
 
 
 def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Summary, Restored]:
-    with closing(RocksStore.open(directory)) as store:
+    with closing(RocksStore.open(directory, OFFLINE)) as store:
         summary, restored, admission = fill(path, store, directory.name, directory.store_id, wishes)
         store.sync()
     directory.raise_level(LEVEL)

@@ -41,7 +41,7 @@ from quorate.shards.storage.store.directory import (
     further_with_data,
     node_of,
 )
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 from quorate.shards.storage.store.set_aside import set_first_aside, set_further_aside, stores_set_aside
 
 _PAUSE_S: Final = 0.01
@@ -285,7 +285,7 @@ def _opened(path: Path, name: str = "") -> Iterator[_Open]:
         try:
             directory = StoreDirectory.open(path, name or node_of(path), recovers=True)
             opened.callback(directory.close)
-            store = opened.enter_context(closing(RocksStore.open(directory)))
+            store = opened.enter_context(closing(RocksStore.open(directory, OFFLINE)))
         except NoStoreFile as error:
             raise _Damaged(str(error)) from None
         except StoreDamaged:
