@@ -27,7 +27,7 @@ from __future__ import annotations
 
 import errno
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
@@ -262,7 +262,7 @@ async def remove(
             found = _find(cluster, node)
             answer = await administer(client, "member-remove", found["node"], cancel)
         if not cancel:
-            _warn(cluster, found["node"])
+            _warn(cluster, found["node"], also_leaving=answer.pop("also_leaving", ()))
         return await write_result(common.write, Answer(answer))
     async with changing_slowly(common) as (client, change):
         cluster = await _raft_cluster(client, "member-remove")
@@ -270,7 +270,7 @@ async def remove(
         answer = await administer(client, "member-remove", found["node"], False)
         name = found["name"]
         change.unfinished = f"{name} is still being removed; `quorate member remove {name} --cancel` keeps it"
-        _warn(cluster, found["node"])
+        _warn(cluster, found["node"], also_leaving=answer.pop("also_leaving", ()))
         await _until_gone(client, _with_processes(cluster, found))
     return await write_result(common.write, Answer({**answer, "state": "removed"}))
 
@@ -372,12 +372,14 @@ async def _raft_cluster(client: Client, operation: str) -> Cluster:
     return cluster
 
 
-def _warn(cluster: Cluster, leaving: int, arriving: int = 0) -> None:
-    """Warns on standard error if the cluster survives fewer failures without a node."""
+def _warn(cluster: Cluster, leaving: int, arriving: int = 0, *, also_leaving: Collection[int] = ()) -> None:
+    """Warns on standard error if the cluster survives fewer failures without a node. ``also_leaving``: nodes
+    whose removal may have begun since ``cluster`` was read."""
     nodes = [node for node in cluster["nodes"] if host_of_node(node["name"]) == node["name"]]
     if all(node["node"] != leaving for node in nodes):
         return  # Its host stays.
-    keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
+    active = {node["node"] for node in nodes if node["state"] == "active"}
+    keeping = active.difference(also_leaving) | {leaving}
     staying = [node["name"] for node in nodes if node["node"] in (keeping | {arriving}) - {leaving}]
     before, after = ((min(cluster["replicas"], count) - 1) // 2 for count in (len(keeping), len(staying)))
     name = next(node["name"] for node in nodes if node["node"] == leaving)

@@ -275,16 +275,20 @@ class ClusterAdministration:
             self._check_removal(cluster, whole)
             state = NodeState.LEAVING
         value: MemberChange = {"node": member.node, "name": name, "state": NODE_STATES[state]}
+        others = [one.node for one in _leaving(cluster) if one not in whole]
+        if others and state == NodeState.LEAVING:
+            value["also_leaving"] = [int(node) for node in others]
         return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
         """Raises Refusal if the cluster cannot do without the nodes of a host."""
         nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
+        going = [*leaving, *_leaving(cluster)]
         others = [
             member.node
             for member in cluster.members.values()
-            if member.state == NodeState.ACTIVE and member not in leaving
+            if member.state == NodeState.ACTIVE and member not in going
         ]
         if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
@@ -540,6 +544,12 @@ def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dic
     except (ValueError, TooLarge) as error:
         raise Refusal(str(error)) from None
     return quotas(cluster.settings).get(namespace, {})
+
+
+def _leaving(cluster: ClusterState) -> list[Member]:
+    """The nodes that are being removed. A process that joins meanwhile leaves with its host."""
+    leaving = [member for member in cluster.members.values() if member.state == NodeState.LEAVING]
+    return [one for member in leaving for one in with_its_processes(cluster, member)]
 
 
 def _check_running(cluster: ClusterState) -> None:
