@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypedDict
 
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.wire.answers import Cluster, ClusterMember, DiskSpace
 from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup
 from quorate.shards.engine.balancing.nodes import ZONE
@@ -180,7 +181,7 @@ def reasons(
             )
         )
     if cluster is not None:
-        found += _about_changes(cluster, database is not None)
+        found += [*_about_changes(cluster, database is not None), *_about_emptied(cluster, groups)]
         if database is None:
             found += [*_about_lost(cluster, leaderless), *_about_zones(cluster["nodes"])]
     found += _about_settings(settings or {}, "nodes" if database is None else "processes")
@@ -517,6 +518,22 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
     return found
 
 
+def _about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
+    """A leader with an older release may have accepted the removals of all data groups."""
+    emptied = set(cluster.get("emptied_groups", ()))
+    known = {group["group"] for group in groups} - {SYSTEM_GROUP}
+    if not known or not known <= emptied or len(known) < cluster["groups"]:
+        return []
+    return [
+        Reason(
+            "warning",
+            "No group stays to own the slots, so the removals cannot end.",
+            "`quorate group add` creates groups that replace all present ones.",
+            "groups",
+        )
+    ]
+
+
 def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
     """Hosts without a zone, if others have one."""
     hosts = [node for node in nodes if node["state"] != "lost" and host_of_node(node["name"]) == node["name"]]
@@ -565,12 +582,24 @@ def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
         for name in free
         if any(node["name"] == name for node in lost)
     ]
+    leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
+    if leaving and not active:
+        found.append(
+            Reason(
+                "warning",
+                "No node stays to keep the data, so the removals cannot end.",
+                f"`quorate member remove {host_of_node(leaving[0])} --cancel` keeps one, and `quorate member "
+                "add` prints the command that starts another.",
+                "nodes",
+            )
+        )
     # A cluster that never had more nodes is as it was wanted.
-    if not found and (lost or cluster.get("nodes_left")):
+    if not found and (lost or leaving or cluster.get("nodes_left")):
+        has = "will have" if leaving else "has"
         found.append(
             Reason(
                 "warning" if lost or len(active) == 1 else "info",
-                f"Each group has only {len(active)} of {cluster['replicas']} copies.",
+                f"Each group {has} only {len(active)} of {cluster['replicas']} copies.",
                 "`quorate member add` prints the command that starts another node.",
                 "nodes",
             )
