@@ -129,6 +129,8 @@ class Copies(NamedTuple):
     """Whether a group cannot elect a leader until a node returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
     """By node: the groups in which it has lacked the same entries for seconds."""
+    have_majorities: bool = False
+    """Whether every group is known to have a majority on connected nodes."""
 
 
 def longest_part(call: Mapping[str, Any]) -> str:
@@ -167,7 +169,7 @@ def reasons(
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
     found = [] if database is None else [*_about_database(database), *_about_processes(database)]
     copies = copies or Copies()
-    found += _about_away(own, nodes, away, is_on_database=database is not None, is_stuck=copies.is_stuck)
+    found += _about_away(own, nodes, away, cluster, copies, is_on_database=database is not None)
     found += [*_about_nodes(own, nodes), *_about_groups(groups, leaderless), *_about_rules(copies.misplaced)]
     found += _about_behind(nodes, copies.behind)
     if circles:
@@ -345,13 +347,19 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
 
 
 def _about_away(
-    own: str, nodes: Sequence[NodeRow], away: Sequence[str], *, is_on_database: bool, is_stuck: bool
+    own: str,
+    nodes: Sequence[NodeRow],
+    away: Sequence[str],
+    cluster: Cluster | None,
+    copies: Copies,
+    *,
+    is_on_database: bool,
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
     hosts = {host_of_node(node["name"]) for node in voters}
     absent = hosts - {host_of_node(node["name"]) for node in voters if node["up"]}
-    if len(hosts) > 2 and 2 * len(absent) >= len(hosts):
+    if len(hosts) > 2 and 2 * len(absent) >= len(hosts) and not copies.have_majorities:
         found.append(
             Reason(
                 "bad",
@@ -375,14 +383,20 @@ def _about_away(
         causes = [why_unreachable[name] for name in named if name in why_unreachable][:CAUSES_MAX]
         it, its = ("it", "its") if is_one else ("them", "their")
         commands = ", ".join(f"`quorate member replace {name}`" for name in named[:CAUSES_MAX])
+        members = () if cluster is None else cluster["nodes"]
+        unused = {node["name"] for node in members if node.get("replicas") == 0 and not node.get("votes")}
+        these = f"this {kind}" if is_one else f"these {kind}s"
+        effect = (
+            f"No group depends on {it}."
+            if unused.issuperset(away)
+            else f"Groups with replicas on {these} have fewer copies."
+        )
         # A new node could not get the data of a group without a majority.
         advice = (
             f"Start {it} with {its} old data, or repair the network. Only if that data is lost for good, see "
             "`quorate recover --help`."
-            if is_stuck
-            else f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have "
-            "fewer copies. "
-            f"Restart {it}. If {its} data is lost for good: {commands}."
+            if copies.is_stuck
+            else f"{effect} Restart {it}. If {its} data is lost for good, or is an older copy: {commands}."
         )
         found.append(
             Reason(

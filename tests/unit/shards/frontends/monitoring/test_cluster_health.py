@@ -495,3 +495,25 @@ def test_removals_of_all_groups_need_attention(emptied: list[int], count: int) -
         "n1", [NODE], groups=groups, cluster=cluster_of("active", groups=2, emptied_groups=emptied)
     )
     assert [one.text[:14] for one in found] == ["No group stays"] * count
+
+
+@pytest.mark.parametrize(
+    ("placed", "answers", "weight"),
+    [((1, 2, 3), True, "warning"), ((1, 3, 4), True, "bad"), ((1, 2, 3), False, "bad")],
+)
+def test_half_of_the_nodes_down_blocks_calls_only_without_a_majority(placed, answers, weight) -> None:
+    """A leader without a majority may not have stepped down yet."""
+    found, cluster = Overview("n1"), cluster_of(*["active"] * 4, level=1) if answers else None
+    told = {1: answer((0, "leader", 1), (1, "leader", 1)), 2: answer((0, "follower", 1))}
+    found.take(0, NODES[:4], {1, 2}, Observed(told, cluster, replicas={0: (1, 2, 3, 4), 1: placed}))
+    assert found.health[0].weight == weight
+
+
+@pytest.mark.parametrize(
+    ("state", "text"), [("spare", "No group depends on it."), ("active", "fewer copies")]
+)
+def test_only_a_silent_node_with_replicas_costs_copies(state: str, text: str) -> None:
+    cluster = cluster_of("active", "active", "active", state)
+    nodes = [{**node, "up": node["name"] != "n4"} for node in cluster["nodes"]]
+    [reason] = reasons("n1", nodes, cluster=cluster)
+    assert text in reason.more
