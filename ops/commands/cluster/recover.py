@@ -87,7 +87,7 @@ def recover(
     refuses while a process is active. Processes that wait for the recovery may keep running.
 
     Revisions and fencing tokens continue above all earlier ones. Connected programs lose their sessions, and
-    continue with new ones.
+    continue with new ones. A paused balancer resumes.
 
     Parameters
     ----------

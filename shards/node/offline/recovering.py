@@ -49,8 +49,8 @@ from quorate.shards.replica.interfaces.store import (
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
-from quorate.shards.replica.system.records import node_record, recover_record, state_query
-from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.replica.system.records import node_record, recover_record, setting_record, state_query
+from quorate.shards.replica.system.state import ClusterState, Setting
 from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.membership import Admission, encode_admission
 
@@ -334,6 +334,8 @@ class Survivor:
         )
         is_known = self.info == self.state.shard_map.nodes[self.node]
         records = [record] if is_known else [record, node_record(self.info)]
+        if self.state.settings.get(Setting.PAUSED):  # The nodes that join would get no replicas.
+            records.append(setting_record(Setting.PAUSED, None))
         # Last, since everything before can be repeated.
         keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation

@@ -46,6 +46,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
             async with client.lock("lock") as grant:
                 token = grant.token
             cluster = (await client.status())["cluster"]
+            await client.admin("pause", True)
     survivor = chosen["n2"]
     directory, addresses = Path(survivor.data), survivor.cluster
     assert isinstance(addresses, dict)
@@ -71,6 +72,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
         with trio.fail_after(GUARD_S):
             status = await client.status()
             assert status["cluster"] != cluster
+            assert not (await client.admin("cluster"))["paused"]
             assert [node["name"] for node in status["nodes"]] == ["n2", "n1"]
             values = [await client.counter(name).get() for name in COUNTERS]
             assert set(values) == {0, 7}  # One of three groups had no replica on the survivor.
