@@ -37,6 +37,9 @@ _TRIES_MAX: Final = 10
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
 
+Tell = Callable[[tuple[int, int]], object]
+"""Takes how many groups are saved, and of how many."""
+
 
 class Saved(NamedTuple):
     """A finished backup."""
@@ -56,14 +59,14 @@ class _Lost(Exception):
 
 
 async def save(
-    client: Client, target: Path, *, keep: int | None = None, tell: Callable[[str], object] = lambda _: None
+    client: Client, target: Path, *, keep: int | None = None, tell: Tell = lambda _: None
 ) -> Saved:
     """Saves a backup to the file ``target``, or as a new file into the directory ``target``. Backups in a
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.
 
     Each group is saved as it is at one moment, but groups at different ones. ``keep``: how many backups the
-    directory keeps. ``tell`` is called with the name of each step. Raises Failure.
+    directory keeps. ``tell`` is called before each group. Raises Failure.
     """
     with _destination(target) as (path, chunks):
         with _new_file(path) as file:
@@ -157,9 +160,7 @@ def _is_mine(file: BinaryIO, part: Path) -> bool:
 class Saving:
     """Reads the cluster's groups into a backup."""
 
-    def __init__(
-        self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Callable[[str], object]
-    ) -> None:
+    def __init__(self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Tell) -> None:
         """``add`` takes the kind and the content of each record."""
         self._client: Final = client
         self._add: Final = add
@@ -190,8 +191,8 @@ class Saving:
         await self._add(Kind.ABOUT, json.dumps(about).encode())
         groups = set(shard_map.groups) - {SYSTEM_GROUP}
         for _ in range(_TRIES_MAX):
-            for number, group in enumerate(sorted(groups), start=1):
-                self._tell(f"group {number} of {len(groups)}")
+            for done, group in enumerate(sorted(groups)):
+                self._tell((done, len(groups)))
                 await self._group(group)
             missing = slots_missing(head.slots for head in self._heads.values())
             if not missing:

@@ -288,6 +288,7 @@ async def replace(
     """Replace a node whose disk or host is lost.
 
     Without NEW, print the command that starts the node again with an empty directory. It may keep its name.
+    The lost node then appears as NAME.NUMBER, such as n2.2, until its replicas have moved.
 
     The command refuses while one of the node's groups has no majority. Only a spare can replace a running
     node; otherwise add a node and remove the old one. Exit code 3: there is no such node.
@@ -334,7 +335,10 @@ async def replace(
                 command += f" --label {shlex.quote(f'{label}={value}')}"
             count = len(_with_processes(cluster, found))
             command += f" --processes {count}" if count > 1 else ""
-            notice(f"{found['name']} can be started again, with an empty directory")
+            if stuck:
+                notice(f"this command starts {found['name']} anew, but does not bring those groups back")
+            else:
+                notice(f"{found['name']} can be started again, with an empty directory")
             return await write_result(common.write, Answer({**answer, "command": command}, command))
         _warn(cluster, found["node"], to)
         if not background:

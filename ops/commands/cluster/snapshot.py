@@ -71,9 +71,11 @@ async def save(
     from quorate.ops.backups.saving import save as save_backup  # loads a part of the node
 
     async with waiting(common) as client:
-        with Progress("steps", guesses=False) as progress:
+        with Progress("groups saved", guesses=False) as progress:
             try:
-                saved = await save_backup(client, target, keep=keep, tell=progress.doing)
+                saved = await save_backup(
+                    client, target, keep=keep, tell=lambda step: progress.reached(*step)
+                )
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
                 if isinstance(error, PermissionError) and error.filename:

@@ -20,7 +20,7 @@ from quorate.router.wire.answers import BalancePlan, Cluster, ClusterMember, Mem
 from quorate.router.wire.status import Database, DatabaseKey
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS, Outcome, Refusal, check_types
 from quorate.shards.engine.admin.user_admin import AccessAdministration
-from quorate.shards.engine.balancing.majorities import groups_text, without_majority
+from quorate.shards.engine.balancing.majorities import no_majority_text, without_majority
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.engine.balancing.planner import place_new_group, replicas_wanted, spare_after_s
 from quorate.shards.engine.balancing.preview import whole_plan
@@ -342,7 +342,7 @@ class ClusterAdministration:
         stuck = self._without_quorum(cluster, whole)
         if stuck and old.state != NodeState.LOST and arguments[2:] != [True]:
             raise Refusal(
-                f"{groups_text(stuck)} has no majority, so a new node could "
+                f"{no_majority_text(stuck)}, so a new node could "
                 f"not get its data: start {name} with its old directory, or another node that is down. If "
                 "their disks are lost for good, see `quorate recover --help`. `quorate member replace "
                 f"{name} --accept-loss` gives {name} up anyway"

@@ -179,6 +179,19 @@ async def test_the_warning_counts_a_removal_that_began_meanwhile(
     assert "only n1 keeps the data" in capsys.readouterr().err
 
 
+async def test_a_replacement_promises_no_data_that_a_new_node_cannot_get(
+    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    class Stuck(Cluster):
+        async def admin(self, operation: str, *arguments: Any) -> Any:
+            return {**await super().admin(operation, *arguments), "without_quorum": [1]}
+
+    enter(Stuck())
+    await member.replace("n3", accept_loss=True)
+    said = capsys.readouterr().err
+    assert "does not bring those groups back" in said and "can be started again" not in said
+
+
 async def test_commands_name_the_next_step(
     enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
