@@ -397,7 +397,7 @@ def grpc() -> Iterator[str]:
         ("Connections to one proxy", count(proxy.CONNECTIONS_MAX)),
         ("Sessions at one proxy or node", count(service.SESSIONS_MAX)),
         ("Grants of a session", count(sessions.HOLDS_MAX)),
-        ("Watches, listings and taking calls of one connection, outside a batch", count(service.STREAMS_MAX)),
+        ("Watches, listings and calls of one connection, outside a batch", count(service.STREAMS_MAX)),
         ("Calls in flight on a batch stream", size(batches.BYTES_MAX)),
         ("Calls in flight before a Go or Java client holds further ones back", size(in_go("weightMax"))),
         ("Calls of a Go or Java client that wait to take or acquire", size(in_go("takingMax"))),

@@ -39,7 +39,7 @@ BATCH: Final = b"/quorate.v1.SessionService/Batch"
 TIMEOUT_S: Final = 10.0
 SESSIONS_MAX: Final = 1000
 STREAMS_MAX: Final = 32_768
-"""The watches, listings and taking calls that one connection may have under way."""
+"""The watches, listings and calls outside a batch that one connection may have under way."""
 
 
 class Login(NamedTuple):
@@ -195,7 +195,7 @@ class Service:
         caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
-        with session.used():
+        with session.used(), self._counted(peer.connection):
             return invoker.response(session, await invoker.call(session, request))
 
     async def _stream(self, path: str, exchange: Exchange) -> None:
@@ -209,7 +209,7 @@ class Service:
     @contextmanager
     def _counted(self, connection: int) -> Iterator[None]:
         if self._streams[connection] >= STREAMS_MAX:
-            raise Overloaded(f"the client already has {STREAMS_MAX} watches and listings; close some")
+            raise Overloaded(f"the client already has {STREAMS_MAX} watches, listings and calls; end some")
         self._streams[connection] += 1
         try:
             yield

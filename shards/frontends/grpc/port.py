@@ -26,7 +26,7 @@ from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
 from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
 from quorate.shards.frontends.grpc.link import FAILED, Direct, Link
-from quorate.shards.frontends.grpc.methods import Drain, Streaming, Unary
+from quorate.shards.frontends.grpc.methods import Streaming, Unary
 from quorate.shards.frontends.grpc.plain_http import Http
 from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -235,14 +235,7 @@ class Port:
 
     @staticmethod
     async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
-        link = client.link
-        with await client.limits.enter(call.path, message):
-            link.connection.answer(call, await unary(link.peer(call), message))
-            if call.unsent_bytes:
-                drain = Drain()
-                call.drained = drain.wake
-                link.flush()
-                await drain.wait(lambda: call.unsent_bytes)
+        await client.limits.serve(call, message, partial(unary, client.link.peer(call), message))
 
     @staticmethod
     async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
