@@ -405,7 +405,8 @@ def grpc() -> Iterator[str]:
     yield paragraph(
         f"""A call counts as its request plus {size(batches.CALL_BYTES)}, so a Go or Java client can have
         nearly {count(in_go("takingMax") // batches.CALL_BYTES)} calls that wait. They hold no other call
-        back. Further waiting calls, watches and listings fail with {OVERLOADED}."""
+        back. Further waiting calls, watches and listings fail with {OVERLOADED}. So do calls that are held
+        back, once no call was answered for 5 s."""
     )
     yield paragraph(
         """Go and Java split bulk calls such as `put_many` into several requests. They do not split

@@ -56,6 +56,13 @@ def test_the_scenario_holds(start, name):
 
 
 @long
+@pytest.mark.parametrize("name", ["stalls"])
+def test_the_scenario_holds_without_a_cluster(start, name):
+    with start(name, url=f"quorate://127.0.0.1:{free_port()}") as process:
+        process.wait()
+
+
+@long
 def test_the_service_understands_every_method(start):
     with start("methods") as process:
         lines = [line.strip().split(" ", 1) for line in process.stdout]

@@ -126,6 +126,19 @@ func TestWaitsForEntriesHoldBackNoOtherCall(t *testing.T) {
 	is(t, <-outcomes, nil)
 }
 
+func TestCallsAreRefusedRatherThanHeldBackBehindCallsThatGetNoAnswer(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	s, counter := c.link.latest.Load().session, c.Counter("stalled")
+	s.mu.Lock()
+	s.weight, s.stalled = weightMax+1, stallMax
+	s.mu.Unlock()
+	is(t, errorOf(counter.Increment(ctx)), ErrOverloaded)
+	s.mu.Lock()
+	s.weight = weightMax
+	s.mu.Unlock()
+	same(t, must(counter.Increment(ctx)), 1)
+}
+
 func TestAPanicAndATimeLimitUseAnAttempt(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	jobs := WorkQueueOf[int](c, "poisoned")

@@ -18,6 +18,7 @@ const (
 	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
 	takingMax       = 20 << 20 // Of those that wait for another call, which are weighed apart.
 	callWeight      = 2048
+	stallMax        = 5 * time.Second // Longer than a failover. Calls are held back only while others move.
 	probes          = 8 // A balancer that picks one of two nodes at random passes them once in 256 times.
 )
 
@@ -43,6 +44,7 @@ type session struct {
 	urgent, queued []*call // Only the latter wait while too much is under way.
 	lastID         int64
 	weight, taking int
+	stalled        time.Duration // Since a call in weight was answered, or weight was low.
 }
 
 // call is one attempt at a request. One without a request gives up the call with its id.
@@ -179,11 +181,13 @@ func (s *session) end(why *Error) {
 }
 
 func (s *session) sendPings() {
-	ticker := time.NewTicker(min(time.Second, s.link.SessionTimeout/10))
+	period := min(time.Second, s.link.SessionTimeout/10)
+	ticker := time.NewTicker(period)
 	defer ticker.Stop()
 	for closes := false; !closes; {
 		select {
 		case <-ticker.C:
+			s.countStall(period)
 		case <-s.pingNow:
 		case <-s.ctx.Done():
 			return
@@ -203,6 +207,17 @@ func (s *session) sendPings() {
 		if s.pings.SendMsg(w.data) != nil {
 			return // The receiver learns why.
 		}
+	}
+}
+
+// countStall counts ticks rather than read the clock, so that a pause of the program is no stall.
+func (s *session) countStall(period time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stalled += period; s.weight <= weightMax/2 {
+		s.stalled = 0
+	} else if s.stalled > stallMax {
+		wake(s.sendNow)
 	}
 }
 
@@ -347,6 +362,9 @@ func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 	for i, c := range calls {
 		if c.request != nil && s.taking > takingMax && s.scale(c) == &s.taking {
 			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait to take, acquire or see a change", nil))
+		} else if s.calls[c.id] != nil && !urgent && s.weight > weightMax && s.stalled > stallMax {
+			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait for the cluster, which answers "+
+				"none of them; give calls a timeout, or make fewer at once", nil))
 		} else if s.calls[c.id] != nil {
 			start := len(w.data)
 			if s.ctx.Err() != nil || !urgent && s.weight > weightMax {
@@ -382,7 +400,9 @@ func (s *session) receiveResults() error {
 		if f.number == batchResponseResults {
 			id, response, err := readResult(f.fields())
 			if c := s.calls[id]; c != nil && f.err == nil {
-				c.response = response
+				if c.response = response; s.scale(c) == &s.weight && (err == nil || err.Kind != ErrCancelled) {
+					s.stalled = 0
+				}
 				s.finish(c, err)
 			}
 		}

@@ -141,6 +141,15 @@ public class Scenarios {
         }
     }
 
+    /** It runs without a cluster. */
+    static void stalls() {
+        var value = client.value("v", byte[].class);
+        var writes = Stream.generate(() -> value.async().set(new byte[1_000_000])).limit(40).toList();
+        assert fails(OverloadedException.class, writes.get(39)::join).retry() == Retry.SAFE;
+        fails(OverloadedException.class, client.counter("c")::get);
+        assert !writes.get(0).isDone();
+    }
+
     static void connects() { client.reach(); }
 
     static void outage() throws Exception {
