@@ -21,6 +21,7 @@ from tests.languages.revoking import REASONS, revoking
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
 SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
+LONG_SCENARIOS = ("bulk", "cancels", "attempts", "namespaces", "interrupts")
 EXAMPLE = ROOT / "examples/java/src/main/java/LeaderElection.java"
 
 
@@ -46,10 +47,7 @@ def start(node, tmp_path):
     return started
 
 
-@pytest.mark.parametrize(
-    "name",
-    ["basics", *(pytest.param(one, marks=long) for one in ("bulk", "cancels", "attempts", "namespaces"))],
-)
+@pytest.mark.parametrize("name", ["basics", *(pytest.param(one, marks=long) for one in LONG_SCENARIOS)])
 def test_the_scenario_holds(start, name):
     with start(name) as process:
         process.wait()

@@ -23,6 +23,7 @@ public class Scenarios {
     record User(String name, int age, List<String> tags) {}
 
     static final Option BRIEFLY = Option.timeout(Duration.ofMillis(200));
+    static final Option PATIENTLY = Option.timeout(Duration.ofSeconds(30));
     static Quorate client;
 
     public static void main(String[] arguments) throws Exception {
@@ -89,6 +90,28 @@ public class Scenarios {
             }
         }
         assert jobs.take().attempt() == 3;
+    }
+
+    static void interrupts() {
+        var jobs = client.workQueue("interrupted", Integer.class, Option.attempts(1));
+        jobs.submit(1);
+        fails(CancelledException.class, () -> jobs.work(Duration.ZERO, task -> {
+            Thread.currentThread().interrupt();
+        }));
+        assert Thread.interrupted() && jobs.stats().completed() == 0;
+        fails(InterruptedException.class, () -> jobs.work(Duration.ZERO, task -> {
+            throw new IllegalStateException(new InterruptedException());
+        }, PATIENTLY));
+        assert Thread.interrupted() && jobs.take(PATIENTLY).attempt() == 1;
+        var log = client.log("interrupted log", Long.class);
+        log.append(1L);
+        try (var entries = log.consume("me")) {
+            long index = entries.next().index();
+            Thread.currentThread().interrupt();
+            fails(CancelledException.class, entries::hasNext);
+            assert Thread.interrupted();
+            for (int turn = 0; turn < 20; turn++) assert log.saved("me").orElse(index) == index;
+        }
     }
 
     static CompletableFuture<Void> loss(Held held) {

@@ -68,6 +68,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** Waits for one response, or for the end of the gRPC call. Returns false if neither comes in time. */
     final boolean receive(long deadline) {
         if (failure != null) throw failure;
+        // Asking would say that the last entry is done, but the interrupt may have cut its work short.
+        if (mustAsk && Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
         if (feed == null) begin();
         if (mustAsk) feed.ask();
         mustAsk = false;
