@@ -157,6 +157,22 @@ public class Scenarios {
         assert Thread.interrupted() && client.lock("lock").acquire().isValid();
     }
 
+    static void keys() {
+        byte[] key = {1, 2};
+        var map = client.map("bytes", byte[].class, Long.class);
+        var counters = client.counterMap("counters", byte[].class);
+        var any = client.sortedMap("any", Object.class, Long.class);
+        map.put(key, 5L);
+        counters.add(key, 5);
+        any.putMany(Map.of(key, 5L, 7, 8L));
+        var keys = List.of(key);
+        var all = List.of(map.getMany(keys), map.waitFor(keys), counters.getMany(keys), any.getMany(keys));
+        for (var found : all) {
+            assert found.get(key) == 5 && found.keySet().contains(key.clone()) && found.size() == 1;
+        }
+        assert any.getMany(List.of(7)).get(7) == 8 && any.getMany(List.of(7)).get(7L) == 8;
+    }
+
     static void namespaces() {
         try (var byUrl = Quorate.builder().url(System.getenv("QUORATE_URL") + "/a/b%2Fc#d+%zz/").connect();
              var byName = Quorate.builder().namespace("a/b/c#d+%zz").connect()) {
