@@ -394,6 +394,10 @@ def grpc() -> Iterator[str]:
     yield maxima(
         ("Request", size(http2.MESSAGE_BYTES_MAX)),
         ("Elements of a list in a request", count(messages.MEMBERS_MAX)),
+        (
+            "Time in which a client reads nothing, unless its session timeout is longer",
+            seconds(connection_limits.UNREAD_S),
+        ),
         ("Connections to one proxy", count(proxy.CONNECTIONS_MAX)),
         ("Sessions at one proxy or node", count(service.SESSIONS_MAX)),
         ("Grants of a session", count(sessions.HOLDS_MAX)),

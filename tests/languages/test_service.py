@@ -274,3 +274,23 @@ def test_a_consumer_is_done_only_with_the_entries_that_it_has_asked_beyond(api, 
     assert (python.log("l").saved("c") or 0) <= last.index
     entries.send()
     wait_until(lambda: python.log("l").saved("c") == last.index + 1)
+
+
+@pytest.mark.long("languages")
+def test_a_program_may_leave_its_events_unread_for_as_long_as_its_session_timeout(node, python):
+    planted = (
+        "from quorate.router.links import dialing; from quorate.shards.frontends.grpc.port import Port\n"
+        "Port.__init__.__kwdefaults__['unread_s'] = 0.2\n"
+        "dialing._OPTIONS[0] = (*dialing._OPTIONS[0][:2], 200)"  # The system's own limit, in milliseconds.
+    )
+    with proxy(node.url, planted) as process, Api(process.address) as api:
+        grant = api.open(namespace=python.namespace).call("Lock.Acquire", "l")
+        next(watch := api.begin("Value.Watch", "v"))
+        for stream in (None, watch.number):
+            api.grpc.http.increment_flow_control_window(1 << 30, stream)
+        api.ping(grant.held)
+        for _ in range(10):
+            python.value("v").set(bytes(500_000))
+        time.sleep(2)  # The pause. A shorter one would pass without testing anything.
+        assert len(list(islice(events(watch), 10))) == 10
+        assert api.ping(grant.held).held_until[0] > clock()

@@ -31,6 +31,7 @@ from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import Stalls, watch
 from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
 from quorate.shards.frontends.grpc.calls import Peer
+from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
 from quorate.shards.frontends.grpc.methods import Exchange, Pace, Streaming, Unary
 from quorate.shards.runtime.process.faults import Contained
 
@@ -152,7 +153,7 @@ class Service:
             connect = partial(self._place.connect, caller, TIMEOUT_S, None, None)
             return await self._start((caller,), caller, Session(caller, connect, TIMEOUT_S, None))
 
-    async def _open(self, exchange: Exchange) -> None:
+    async def _open(self, exchange: GrpcExchange) -> None:
         caller = await self._identify(exchange.peer)
         parse = class_of("SessionServiceOpenRequest").FromString
         ping = parse(await _first(exchange))
@@ -165,6 +166,7 @@ class Service:
         session = Session(caller, connect, timeout_s, exchange.send)
         async with self._opening:
             await self._start(session.id, caller, session)
+        exchange.allow_pause(timeout_s)  # A session does not outlive its connection.
         sound_s, settings = trio.current_time(), session.client.driver.core.settings
         try:
             with session.used():
