@@ -64,6 +64,25 @@ def test_values_are_stored_in_one_form_or_refused(api, python):
             assert python.value("v").compare_and_set(decode_value(bytes.fromhex(vector["stored"])), "other")
 
 
+@pytest.mark.parametrize(
+    ("value", "ending"),
+    [
+        (b"\xc2\x49" + b"\1" * 9, "store it as text"),
+        (b"\xc0" + cbor("+10000-01-01T00:00:00Z"), "store others as numbers"),
+        (b"\xd8\x25" + cbor(bytes(16)), "list or map"),
+        (b"\xd9\x30\x39\1", "list or map"),
+        (b"\x81" * 17 + b"\1", "deeper than 16 levels"),
+        (b"\x81" * 30 + b"\1", "deeper than 16 levels"),
+        (b"\xa1\1\1", "keys are str"),
+    ],
+    ids=["big integer", "year", "known tag", "unknown tag", "deep", "deeper", "key"],
+)
+def test_a_refused_value_is_explained_in_words_that_hold_in_any_language(api, value, ending):
+    with pytest.raises(Failed) as failed:
+        api.call("Value.Set", "v", value=value)
+    assert failed.value.error.message.endswith(ending)
+
+
 def test_null_is_a_value_and_a_missing_one_is_absent(api, python):
     python.map("m").put("k", None)
     assert [api.call("Map.Get", "m", key=cbor(key)) for key in ("k", "other")] == [cbor(None), None]
