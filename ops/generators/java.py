@@ -497,6 +497,8 @@ class _Writer:
             "TARGET": target,
             "STEPS": steps,
             "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
+            "CONSUME_FROM": self.messages["LogServiceConsumeRequest"].fields[2],
+            "ENTRY_INDEX": self.messages["LogEntry"].fields[0],
         }
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":

@@ -21,7 +21,7 @@ from tests.languages.revoking import REASONS, revoking
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
 SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
-LONG_SCENARIOS = ("bulk", "cancels", "attempts", "namespaces", "interrupts", "keys")
+LONG_SCENARIOS = ("bulk", "cancels", "attempts", "namespaces", "interrupts", "keys", "consumers")
 EXAMPLE = ROOT / "examples/java/src/main/java/LeaderElection.java"
 
 

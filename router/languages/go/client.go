@@ -24,6 +24,9 @@
 // Both are iterators. An error is their last item, except that they go on after an item that does not fit
 // its type ([ErrUnreadable]). A listing begins with its loop. A watch has begun when Watch returns, and lasts
 // until its loop or its context ends. It outlasts the loss of a session without a gap, or else fails.
+//
+// For [Log.Consume], an entry is done when the body of the loop returns, or when the next of [iter.Pull2] is
+// called again. To hand entries to other goroutines, use [Log.Tail] from [Log.Saved], and call [Log.Save].
 package quorate
 
 import (

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
+from quorate.primitives.types.log.handle import LogEntry
 from quorate.primitives.wire.codec import check_name, check_namespace
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
@@ -252,8 +253,17 @@ async def _list(invoker: Invoker, session: Session, request: Any, exchange: Exch
             exchange.send(invoker.response(session, item))
             await pace.keep(exchange)
             await exchange.drained()
-            if invoker.kind == "pulling" and await exchange.receive() is None:
-                return
+            if invoker.kind == "pulling":
+                if (data := await exchange.receive()) is None:
+                    return
+                _hold_back(items.in_work, invoker.parse(data))
+
+
+def _hold_back(in_work: dict[Any, LogEntry[Any]], request: Any) -> None:
+    """Keeps a consumer's position before the first entry that a thread of the program still works on."""
+    in_work.pop("program", None)
+    if request.HasField("from"):
+        in_work["program"] = LogEntry(getattr(request, "from"), None, 0)
 
 
 async def _reporting(serve: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:

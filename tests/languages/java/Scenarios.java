@@ -157,6 +157,22 @@ public class Scenarios {
         assert Thread.interrupted() && client.lock("lock").acquire().isValid();
     }
 
+    static void consumers() {
+        var log = client.log("shared", Long.class);
+        long first = log.append(0L);
+        log.appendMany(LongStream.range(1, 250).boxed().toList());
+        try (var entries = log.consume("threads")) {
+            entries.next();
+            CompletableFuture.runAsync(() -> { for (int n = 1; n < 249; n++) entries.next(); }).join();
+            assert log.saved("threads").orElse(first) == first;
+            entries.next();
+            assert log.saved("threads").orElseThrow() == first + 248;
+        }
+        try (var entries = log.consume("stream", PATIENTLY).stream()) {
+            assert entries.parallel().anyMatch(it -> log.saved("stream").orElse(first) <= it.index());
+        }
+    }
+
     static void keys() {
         byte[] key = {1, 2};
         var map = client.map("bytes", byte[].class, Long.class);
