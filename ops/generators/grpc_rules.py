@@ -377,6 +377,7 @@ MESSAGES: Final = (
             Field(
                 "state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."
             ),
+            Field("outage", "str", doc="Why the service reaches no node; empty if it reaches one."),
         ],
         "A promise. One answers each ping, and one comes unasked when a grant is lost.",
     ),

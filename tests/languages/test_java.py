@@ -54,9 +54,9 @@ def test_the_scenario_holds(start, name):
 
 
 @long
-@pytest.mark.parametrize("name", ["stalls"])
+@pytest.mark.parametrize("name", ["stalls", "unreached"])
 def test_the_scenario_holds_without_a_cluster(start, name):
-    with start(name, url=f"quorate://127.0.0.1:{free_port()}") as process:
+    with start(name, url=f"quorate://127.0.0.1:{free_port(1)}") as process:
         process.wait()
 
 

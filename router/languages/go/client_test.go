@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"reflect"
 	"regexp"
@@ -137,6 +138,20 @@ func TestCallsAreRefusedRatherThanHeldBackBehindCallsThatGetNoAnswer(t *testing.
 	s.weight = weightMax
 	s.mu.Unlock()
 	same(t, must(counter.Increment(ctx)), 1)
+}
+
+func TestACallThatTimesOutSaysWhyTheProxyReachesNoNode(t *testing.T) {
+	closed := must(net.Listen("tcp", "127.0.0.1:0"))
+	closed.Close()
+	t.Setenv("QUORATE_URL", "quorate://"+closed.Addr().String())
+	ctx, c := connect(t, Config{})
+	reason := "no node can be reached: " + closed.Addr().String()
+	for err := error(nil); !strings.Contains(fmt.Sprint(err), reason); {
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		_, err = c.Counter("c").Get(short)
+		cancel()
+		is(t, err, context.DeadlineExceeded)
+	}
 }
 
 func TestAPanicAndATimeLimitUseAnAttempt(t *testing.T) {

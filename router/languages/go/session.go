@@ -18,9 +18,11 @@ const (
 	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
 	takingMax       = 20 << 20 // Of those that wait for another call, which are weighed apart.
 	callWeight      = 2048
-	stallMax        = 5 * time.Second // Longer than a failover. Calls are held back only while others move.
 	probes          = 8 // A balancer that picks one of two nodes at random passes them once in 256 times.
 )
+
+// stallMax is longer than a failover. Calls are held back only while others move.
+const stallMax = 5 * time.Second
 
 // errUnsent ends a call that was not sent because its session, or its grant, is over.
 var errUnsent = failure(ErrSessionLost, RetrySafe, "the grant was released, or lost with its session", nil)
@@ -39,6 +41,7 @@ type session struct {
 	mu             sync.Mutex
 	ended          error
 	state          State
+	outage         string // Why the service reaches no node.
 	leases         map[int64]*Lease
 	calls          map[int64]*call
 	urgent, queued []*call // Only the latter wait while too much is under way.
@@ -230,9 +233,12 @@ func (s *session) receivePromise() error {
 	defer s.mu.Unlock()
 	var pinged, until int64
 	var held, heldUntil []int64
+	s.outage = ""
 	f := new(reader).read(data)
 	for f.next() {
 		switch f.number {
+		case openResponseOutage:
+			s.outage = string(f.data)
 		case openResponseSession:
 			if s.id == "" {
 				s.id = string(f.data)
@@ -296,14 +302,25 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	}
 	if !s.giveUp(c) && !r.method.takes {
 		if r.method.reads {
-			return nil, cancelled(ctx, RetrySafe)
+			return nil, s.cancelled(ctx, RetrySafe)
 		}
-		return nil, cancelled(ctx, RetryAmbiguous)
+		return nil, s.cancelled(ctx, RetryAmbiguous)
 	}
 	if <-c.done; c.err != nil && c.err.Kind == ErrCancelled {
-		return nil, cancelled(ctx, c.err.Retry)
+		return nil, s.cancelled(ctx, c.err.Retry)
 	}
 	return c.response, c.err
+}
+
+// cancelled is the error of a call that was given up, with the outage that it may have waited for.
+func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
+	err := cancelled(ctx, retry)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.outage != "" {
+		err.Message += fmt.Sprintf(" (%s)", s.outage)
+	}
+	return err
 }
 
 // giveUp reports whether the call has its outcome already.

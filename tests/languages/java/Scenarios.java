@@ -205,6 +205,13 @@ public class Scenarios {
         assert !writes.get(0).isDone();
     }
 
+    /** It runs without a cluster. */
+    static void unreached() {
+        for (var said = ""; !said.contains("no node can be reached: 127.0.0.1"); ) {
+            said = fails(TimedOutException.class, () -> client.counter("c").get(BRIEFLY)).getMessage();
+        }
+    }
+
     static void connects() { client.reach(); }
 
     static void outage() throws Exception {

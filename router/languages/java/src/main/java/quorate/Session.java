@@ -184,6 +184,7 @@ final class Session {
             case "lost" -> Quorate.State.LOST;
             default -> Quorate.State.SUSPENDED;
         };
+        link.unreached = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
         if (isOpen) link.enter(state);
         if (id != null) return;
         id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
