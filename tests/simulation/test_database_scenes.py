@@ -254,6 +254,30 @@ def test_the_writer_sends_again_what_a_failover_has_lost(new_stage):
     assert stage.call(stage.client(stage.second).counter("count").get()) == 2
 
 
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("is_lossless", [False, True])
+@pytest.mark.parametrize("fault", ["terminate", "crash"])
+@pytest.mark.parametrize("takeovers", [1, 2])
+def test_the_writer_sends_again_what_was_written_before_its_takeover(
+    new_stage, takeovers, fault, is_lossless
+):
+    stage = new_stage(is_lossless=is_lossless)
+    replicated, active, standby = stage.server.head.seq, stage.first, stage.second
+    for count in range(2, 2 + takeovers):
+        assert stage.call(stage.client(active).counter("count").add(1)) == count
+        getattr(stage.cluster, fault)(active)
+        stage.until(lambda: stage.serves(standby) and active not in stage.cluster.processes)  # noqa: B023
+        stage.cluster.restart(active)
+        active, standby = standby, active
+    assert stage.call(stage.client(active).counter("count").add(1)) == 2 + takeovers
+    stage.server.fail_over(replicated)
+    stage.until(lambda: stage.server.head.timeline == 2)
+    stage.cluster.crash(active)
+    stage.cluster.crash(standby)
+    stage.cluster.restart(standby, is_new=True)
+    assert stage.call(stage.client(standby).counter("count").get()) == 2 + takeovers
+
+
 @pytest.mark.parametrize("is_answer_lost", [False, True])
 def test_of_two_servers_on_one_timeline_the_writer_lets_standbys_take_over_only_one(
     new_stage, is_answer_lost

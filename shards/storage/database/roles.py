@@ -36,7 +36,7 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Durations
 from quorate.shards.storage.database import steps
-from quorate.shards.storage.database.follower import Caches, Follower
+from quorate.shards.storage.database.follower import Caches
 from quorate.shards.storage.database.growth import Growth
 from quorate.shards.storage.database.journal import (
     UNFINISHED,
@@ -52,8 +52,9 @@ from quorate.shards.storage.database.journal import (
     objection,
     witness,
 )
+from quorate.shards.storage.database.kept import KEPT_BYTES, KeepingFollower
 from quorate.shards.storage.database.shipping import SLICE_BYTES, ShippingStore
-from quorate.shards.storage.database.writer import KEPT_BYTES, Deposed, Writer
+from quorate.shards.storage.database.writer import Deposed, Writer
 
 if TYPE_CHECKING:
     from random import Random
@@ -166,7 +167,7 @@ class Roles:
         self._clock: Final = clock
         self._random: Final = random
         self.growth: Final = Growth()
-        self.follower: Final = Follower(journal, host, seen, self.growth)
+        self.follower: Final = KeepingFollower(journal, host, seen, self.growth, settings.kept_bytes)
         self._look_due_ms = 0
         self.id: Final = random.randbytes(16)
         self.role = LOADING
@@ -340,14 +341,7 @@ class Roles:
                 raise
             return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
-        writer = Writer(
-            self._journal,
-            former=head.writer,
-            takeover=takeover,
-            timeline=look.timeline,
-            kept_bytes=settings.kept_bytes,
-            body_bytes=settings.body_bytes,
-        )
+        writer = Writer(self._journal, follower.kept, takeover, look.timeline, settings.body_bytes)
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
     # --- As the active process ----------------------------------------------------------------------
