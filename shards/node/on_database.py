@@ -42,6 +42,7 @@ from quorate.shards.storage.database.full_disk import FullDisk
 from quorate.shards.storage.database.journal import Incompatible, Record, Refused, finish
 from quorate.shards.storage.database.migration import Migration
 from quorate.shards.storage.database.postgres import PostgresJournal
+from quorate.shards.storage.database.precedence import Precedence
 from quorate.shards.storage.database.roles import Roles, RoleSettings, Stopping, engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.steps import NODE_NAME
@@ -91,6 +92,7 @@ async def run_on_database(
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
+        host.after_report.append(Precedence(roles).check)
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:

@@ -155,6 +155,17 @@ def test_a_deposed_node_renews_no_lease(new_stage):
     assert kept.state == LeaseState.LOST
 
 
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("fault", ["crash", "terminate"])
+def test_a_standby_that_gives_way_takes_over_late_if_no_other_does(new_stage, fault):
+    stage = new_stage()
+    stage.roles(stage.second).gives_way = True
+    getattr(stage.cluster, fault)(stage.first)
+    stage.run(2 * TAKEOVER_MS)
+    assert stage.roles(stage.second).role == STANDBY
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+
+
 def a_long_write(stage):
     """Begins a write of several hundred records."""
     value = stage.client(stage.first).value("large")

@@ -42,7 +42,20 @@ class DatabaseProcess:
 
     @property
     def warning(self) -> str:
-        return self._roles.warning
+        return self._roles.warning or self._machines_warning()
+
+    def _machines_warning(self) -> str:
+        """A standby that lacks a machine takes over if no other can. Its node then refuses those calls."""
+        roles, look = self._roles, self._roles.look
+        reports = () if look is None or roles.role != ACTIVE else look.reports
+        for own in (one for one in reports if one.id == roles.id):
+            for other in reports:
+                if other.name != own.name and (lacked := ", ".join(lacked_machines(own, other))):
+                    return (
+                        f"the active process {own.name} lacks the machine {lacked} of {other.name}; if that "
+                        f"is in use, its calls fail: restart {own.name} with --machine"
+                    )
+        return ""
 
     @property
     def commits(self) -> Durations:

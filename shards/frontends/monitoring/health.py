@@ -77,7 +77,7 @@ def machines_lack(process: OnDatabase) -> str:
     lacked = ", ".join(process.lacked_machines)
     return lacked and (
         f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
-        "this process: start it with --machine"
+        "this process or fails the machine's calls: start it with --machine"
     )
 
 

@@ -29,6 +29,7 @@ Without input or output, so that the simulator runs them:
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps
 - ``writer.py``, ``follower.py``: append records, and replay them
 - ``kept.py``: the latest records, in memory
+- ``reports.py``, ``precedence.py``: which process is active, and which standby should succeed it
 - ``growth.py``: the bound of the journal's size
 
 With input and output:

@@ -179,6 +179,8 @@ class Roles:
         """The node sets it if a client has seen more. That is normal if this process was deposed."""
         self.lost_writes = ""
         """The same, once this process has proven to be the active one."""
+        self.gives_way = False
+        """Whether another standby should take over first. ``precedence.py`` sets it."""
         self.wants_reports = False
         """The node sets it to have all reports read again before its next sync ends."""
         self.look: Look | None = None
@@ -280,7 +282,7 @@ class Roles:
                     is_old = has_failed and follower.last == look.head  # From before the outage.
                     heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
                 has_failed = False
-                is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
+                is_silent = self._has_waited(asked_ms - heard_ms)
                 taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
                 self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
                 if taken is not None:
@@ -297,6 +299,13 @@ class Roles:
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
                 heard_ms, has_failed = max(heard_ms, now_ms() - counted_ms), True
+
+    def _has_waited(self, silent_ms: int) -> bool:
+        """Whether the journal has been silent long enough for this process to take over."""
+        settings, has_resigned = self.settings, self.follower.has_resigned
+        if self.gives_way:  # Not for ever: the other standby may be unable to append.
+            return silent_ms >= settings.gone_ms + (0 if has_resigned else settings.takeover_ms)
+        return has_resigned or silent_ms >= settings.takeover_ms
 
     def _failed(self, error: JournalError) -> None:
         self.errors += 1
