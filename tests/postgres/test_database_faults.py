@@ -20,7 +20,7 @@ from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-RECOVER = "run `quorate recover --database`"
+RECOVER = "run `quorate recover --database URL --database-schema "
 LARGE = bytes(1_000_000)
 
 

@@ -217,7 +217,7 @@ def test_processes_tell_of_an_outage_and_of_a_restore_while_none_serves(tmp_path
         server.sql(f"DROP SCHEMA {cluster.schema} CASCADE;\n{dump}")
         cluster.launch(0, *first.flags)
         first.wait_for({"database_usable": 0, "database_needs_recover": 1})
-        assert "run `quorate recover --database`" in first.page("/")
+        assert f"run `quorate recover --database URL --database-schema {cluster.schema}`" in first.page("/")
 
 
 @pytest.mark.long("scenarios")

@@ -17,7 +17,7 @@ from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-RECOVER = "run `quorate recover --database`"
+RECOVER = "run `quorate recover --database URL --database-schema "
 
 
 def done(*arguments, **options):

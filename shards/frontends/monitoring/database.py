@@ -7,9 +7,10 @@ from typing import Final
 
 from quorate.router.wire.status import Database, DatabaseMember
 from quorate.shards.frontends.monitoring.versions import shown_release
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database.growth import journal_bound
-from quorate.shards.storage.database.journal import RECOVER, Look, Report
+from quorate.shards.storage.database.journal import ACCEPTS_LOSS, Look, Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.reports import active_report, lacked_machines
 from quorate.shards.storage.database.roles import ACTIVE, STANDBY, Roles
@@ -38,7 +39,7 @@ class DatabaseProcess:
 
     @property
     def problem(self) -> str:
-        return self._roles.problem
+        return with_schema(self._roles.problem, self._schema)
 
     @property
     def warning(self) -> str:
@@ -97,7 +98,7 @@ class DatabaseProcess:
 
     def describe(self) -> Database:
         roles = self._roles
-        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
+        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, self.problem
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
         bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
@@ -119,8 +120,8 @@ class DatabaseProcess:
             "role": role,
             "cluster": None if look is None else look.head.cluster.hex(),
             "problem": problem or None,
-            "needs_recover": RECOVER in problem,
-            "lost_writes": roles.lost_writes or None,
+            "needs_recover": ACCEPTS_LOSS in problem,
+            "lost_writes": with_schema(roles.lost_writes, self._schema) or None,
             "takeover_s": roles.settings.takeover_ms / 1000,
             "lossless": roles.settings.is_lossless,
             "takeovers": roles.takeovers,

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import Journal, JournalError, Look, Record
 from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Message
@@ -99,7 +100,7 @@ class Writer:
         if look.timeline < self.timeline:
             raise JournalError(
                 f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
-                "be a previous primary; if it was restored or upgraded, run `quorate recover --database`"
+                f"be a previous primary; if it was restored or upgraded, run {RECOVER_COMMAND}"
             )
         if look.timeline == self.timeline and head.seq < self.acknowledged.seq:
             # Two replicas of one server get the same timeline when each is promoted. If this writer went on
@@ -108,8 +109,7 @@ class Writer:
             raise JournalError(
                 f"the server lacks writes that were acknowledged on its timeline {self.timeline}, so it may "
                 "be a second primary; if the server that has them is gone for good, promote a replica of "
-                "this one, and this process sends them again; if it was restored, run `quorate recover "
-                "--database`"
+                f"this one, and this process sends them again; if it was restored, run {RECOVER_COMMAND}"
             )
         former = self._kept.writer_of(head.seq)
         if former is None:
