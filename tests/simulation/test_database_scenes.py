@@ -14,6 +14,7 @@ from quorate.bench.verify.world.database.connection import Quality
 from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
+from quorate.shards.storage.database.journal import JournalError
 from quorate.shards.storage.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
 
 PATIENCE_MS = 20_000
@@ -164,6 +165,21 @@ def test_a_standby_that_gives_way_takes_over_late_if_no_other_does(new_stage, fa
     stage.run(2 * TAKEOVER_MS)
     assert stage.roles(stage.second).role == STANDBY
     assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+
+
+@pytest.mark.long("seeds")
+def test_a_standby_has_a_problem_for_as_long_as_no_commit_succeeds(new_stage):
+    stage = new_stage()
+    append, standby = stage.server.append, stage.roles(stage.second)
+
+    def waiting(*given):
+        raise JournalError("lock timeout")
+
+    stage.server.append = waiting
+    stage.until(lambda: standby.problem)
+    assert not stage.heap.run_until(stage.heap.now_ms + 3 * TAKEOVER_MS, lambda: not standby.problem)
+    stage.server.append = append
+    stage.until(lambda: not standby.problem)
 
 
 def a_long_write(stage):

@@ -169,6 +169,9 @@ class Roles:
         self.growth: Final = Growth()
         self.follower: Final = KeepingFollower(journal, host, seen, self.growth, settings.kept_bytes)
         self._look_due_ms = 0
+        self._failed_takeover = ""
+        """Why the last takeover was not committed, until the journal gets another record. Reads succeed
+        while commits wait for a replica, and must not make the process look ready."""
         self.id: Final = random.randbytes(16)
         self.role = LOADING
         self.problem = ""
@@ -279,12 +282,14 @@ class Roles:
                     self._look_due_ms = 0
                     continue
                 if await follower.follow(look.head):
+                    self._failed_takeover = ""
                     is_old = has_failed and follower.last == look.head  # From before the outage.
                     heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
                 has_failed = False
                 is_silent = self._has_waited(asked_ms - heard_ms)
                 taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
-                self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
+                # Only now, or an error that repeats would be logged each time.
+                self._set_problem(problem or self._failed_takeover)
                 if taken is not None:
                     return taken
                 if follower.is_behind:
@@ -345,11 +350,13 @@ class Roles:
         takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
         try:
             await self._journal.append(takeover, head.writer, look.timeline)
-        except JournalError:
+        except JournalError as error:
             if (await self._report()).head == head:
+                self._failed_takeover = str(error)
                 raise
             return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
+        self._failed_takeover = ""
         writer = Writer(self._journal, follower.kept, takeover, look.timeline, settings.body_bytes)
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
