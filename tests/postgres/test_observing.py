@@ -126,6 +126,12 @@ def test_status_top_and_member_ls_show_the_processes_and_the_database(pair, serv
     assert 0 < database["commit_ms"] <= database["commit_p99_ms"]
 
 
+@pytest.mark.parametrize("words", [["ls"], ["show", "1"]])
+def test_tables_of_groups_name_the_active_process(pair, run, words):
+    table = run(pair.url, "group", *words)
+    assert ("p0" in table, "database" in table) == (True, False), table
+
+
 def test_every_process_has_the_metrics_of_the_manual_and_a_standby_none_of_a_node(pair):
     page = (
         (ROOT / "docs" / "reference" / "metrics.generated.md")
