@@ -183,3 +183,17 @@ def test_status_tells_that_the_conversion_has_failed(former, server, tmp_path):
         assert command("recover", *cluster.place, "--lock-wait=0", "--yes").returncode == 0
         cluster.start(0)
         wait_until(lambda: "converting the journal has failed" in command("status", url=cluster.url).stdout)
+
+
+@pytest.mark.cluster
+@pytest.mark.long("releases")
+def test_neither_the_upgrade_nor_the_next_status_hides_that_the_journal_is_not_converted(server, tmp_path):
+    code = take_former_release(tmp_path / "former", ON_DATABASE)
+    with a_cluster(server.url, tmp_path) as cluster:
+        cluster.launch(0, code=code).wait_until_ready()
+        cluster.end(0)
+        server.sql(f"CREATE VIEW {cluster.schema}.v AS SELECT seq FROM {cluster.schema}.journal")
+        cluster.start(0)
+        assert "convert" not in command("status", url=cluster.url).stdout
+        assert "converts the journal" in command("cluster", "upgrade", url=cluster.url).stderr
+        assert "convert" in command("status", url=cluster.url).stdout

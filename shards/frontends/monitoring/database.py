@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_OF_PLAIN_JOURNAL
 from quorate.router.wire.status import Database, DatabaseMember
 from quorate.shards.frontends.monitoring.versions import shown_release
 from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database.growth import journal_bound
-from quorate.shards.storage.database.journal import ACCEPTS_LOSS, Look, Report
+from quorate.shards.storage.database.journal import ACCEPTS_LOSS, FORMAT, Look, Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.reports import active_report, lacked_machines
 from quorate.shards.storage.database.roles import ACTIVE, STANDBY, Roles
@@ -43,7 +44,15 @@ class DatabaseProcess:
 
     @property
     def warning(self) -> str:
-        return self._roles.warning or self._machines_warning()
+        return self._roles.warning or self._machines_warning() or self._format_warning()
+
+    def _format_warning(self) -> str:
+        """Covers the time from ``cluster upgrade`` to the first attempt to convert the journal."""
+        look, cache = self._roles.look, self._roles.follower.cache
+        if look is None or cache is None or look.format == FORMAT:
+            return ""
+        is_due = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL
+        return f"the journal is not yet converted to format {FORMAT}" if is_due else ""
 
     def _machines_warning(self) -> str:
         """A standby that lacks a machine takes over if no other can. Its node then refuses those calls."""
