@@ -6,7 +6,10 @@ import re
 import pytest
 
 import quorate.blocking
+from quorate.bench.harness.nodes.process import NodeProcess
+from tests.helpers.databases import new_schema
 from tests.helpers.devprocess import ROOT
+from tests.helpers.devprocess import quorate as command
 from tests.postgres.test_restores import done
 
 WITHOUT_SCHEMA = re.compile(
@@ -28,6 +31,25 @@ def test_no_message_of_a_node_advises_a_command_for_a_database_without_its_schem
         texts = [one.value for one in nodes if isinstance(one, ast.Constant) and one not in docstrings]
         found += [(path.name, text) for text in texts if WITHOUT_SCHEMA.search(str(text))]
     assert not found
+
+
+@pytest.mark.cluster
+@pytest.mark.long("scenarios")
+@pytest.mark.parametrize("adviser", ["restore", "member add", "member replace"])
+def test_a_printed_serve_command_serves_the_same_data(cluster, server, tmp_path, adviser):
+    cluster.start(0)
+    done("map", "put", "users", "saved", "1", url=cluster.url)
+    if adviser == "restore":
+        done("snapshot", "save", str(tmp_path / "backup"), url=cluster.url)
+        place = "--database", server.url, "--database-schema", new_schema()
+        said = done("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), *place).stderr
+    else:
+        said = command(*adviser.split(), "p1", url=cluster.url).stderr
+    cluster.stop()
+    flags = advised(said.replace("HOST:PORT", cluster.addresses[0]), "serve", server.url)[1:]
+    cluster.running[0] = NodeProcess(flags, tmp_path / "advised.log")
+    cluster.running[0].wait_until_ready()
+    done("map", "get", "users", "saved", url=cluster.url)
 
 
 @pytest.mark.cluster

@@ -51,6 +51,7 @@ from quorate.router.tls.certificates import Tls
 from quorate.router.wire.answers import Cluster, ClusterMember, MemberChange
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.engine.balancing.nodes import ZONE
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.system.hosts import host_of_node, suffix_of
 from quorate.shards.replica.system.node_labels import etcd_addresses, set_by_users
 
@@ -372,7 +373,7 @@ async def _raft_cluster(client: Client, operation: str) -> Cluster:
     """Describes the cluster. Raises Failure if a database keeps its data, so ``operation`` does not apply."""
     cluster: Cluster = await administer(client, "cluster")
     if "database" in cluster:
-        raise Failure(DATABASE_REFUSALS[operation])
+        raise Failure(with_schema(DATABASE_REFUSALS[operation], cluster["database"]["schema"]))
     return cluster
 
 

@@ -32,6 +32,7 @@ from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.columns import moment
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name, etcd_flags
+from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS, with_schema
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
 if TYPE_CHECKING:
@@ -177,7 +178,7 @@ def restore(
             from quorate.ops.backups import databases
 
             summary, restored = databases.restore(newest(source), *place, groups, lock_wait_s=lock_wait)
-            who, flags = "its processes", "--database URL --listen HOST:PORT"
+            who, flags = "its processes", with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", place[1])
     except BackupDamaged as error:
         raise Failure(f"{error}; nothing was restored") from None
     flags += etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))

@@ -26,6 +26,7 @@ from quorate.shards.engine.balancing.planner import place_new_group, replicas_wa
 from quorate.shards.engine.balancing.preview import whole_plan
 from quorate.shards.engine.balancing.slots import EVEN, emptied_groups, slots_left
 from quorate.shards.engine.balancing.steps import Limits, Observations
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.system.hosts import host_of_node, suffix_of, with_its_processes
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.levels import Levels, obstacle_to_level
@@ -134,8 +135,8 @@ class ClusterAdministration:
             raise Refusal("the cluster has not formed yet")
         if operation in self.access.operations:
             return self.access.run(cluster, operation, arguments)
-        if operation in DATABASE_REFUSALS and self._database() is not None:
-            raise Refusal(DATABASE_REFUSALS[operation])
+        if operation in DATABASE_REFUSALS and (database := self._database()) is not None:
+            raise Refusal(with_schema(DATABASE_REFUSALS[operation], database["schema"]))
         if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
             raise Refusal(
                 "the cluster has features of the previous release only: run `quorate cluster upgrade`"

@@ -263,7 +263,11 @@ def _about_processes(database: Database) -> list[Reason]:
     found, processes = [], database["processes"]
     if not database["standbys"]:
         is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
-        until = "one has caught up" if is_coming else "a process starts. Start another on the same database"
+        until = (
+            "one has caught up"
+            if is_coming
+            else "a process starts. Start another on this database and schema"
+        )
         found.append(
             Reason(
                 "warning",
