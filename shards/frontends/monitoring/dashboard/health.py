@@ -301,7 +301,8 @@ def _about_processes(database: Database) -> list[Reason]:
                 Reason(
                     "warning",
                     f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
-                    "If that machine is in use, a takeover ends the process. Start it with --machine.",
+                    "It takes over only if no other standby does, and then cannot run that machine. "
+                    "Start it with --machine.",
                     "nodes",
                 )
             )
@@ -518,7 +519,7 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
     if cluster["moves"]:
         count = sum(move["slots"] for move in cluster["moves"])
         found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
-    elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
+    elif (cluster["balancing"] and not is_on_database) or cluster["slots_left"] or cluster["changing_groups"]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     zone = cluster.get("leader_zone")
     if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):

@@ -94,6 +94,11 @@ def test_an_active_process_with_a_standby_is_healthy_although_it_is_the_only_nod
     assert health(described(report("p1"))) == {}
 
 
+def test_a_cluster_on_a_database_rebalances_only_if_slots_are_to_move():
+    assert health(described(report("p1")), balancing=True) == {}
+    assert list(health(described(report("p1")), slots_left=3)) == ["The cluster is rebalancing."]
+
+
 @pytest.mark.parametrize(
     ("other", "state", "reason"),
     [
