@@ -121,11 +121,9 @@ def _unused(journal: PostgresJournal) -> Look:
     return look
 
 
-def recover(
-    url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wait_s: float | None
-) -> int | None:
-    """Makes what the journal has the whole cluster, under a new id. Returns its incarnation, or None unless
-    the user confirms. Raises Failure."""
+def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wait_s: float | None) -> bool:
+    """Makes what the journal has the whole cluster, under a new id. Returns False unless the user
+    confirms. Raises Failure."""
     with _workplace(url, schema) as place:
         journal = place.journal
         look = _quiet(journal)
@@ -148,7 +146,7 @@ def recover(
                 "of the processes' own release"
             )
         if not is_confirmed():
-            return None
+            return False
         writer = finish(seize(journal, look))
         locks = OldLocks(lock_wait_s)
         latest = survivor.state.shard_map.cluster_id
@@ -158,14 +156,14 @@ def recover(
         cluster = successor_id(latest, int(now_s * 1000))
         # The same dump may have been restored before, and its ids handed out.
         skipped = NUMBERS_SKIPPED + look.head_age_ms * _NUMBERS_A_MS
-        incarnation = survivor.recover(cluster, now_s, skipped=skipped)
+        survivor.recover(cluster, now_s, skipped=skipped)
         known = cache.identity
         if known.admission is not None:
             admission = decode_admission(known.admission)._replace(cluster_id=cluster)
             cache.identity = Identity(known.store_id, known.level, encode_admission(admission))
         locks.outlast(survivor.lease_ms)
         finish(replace(writer, cache, cluster))
-    return incarnation
+    return True
 
 
 def _quiet(journal: PostgresJournal) -> Look:

@@ -130,7 +130,7 @@ def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool, lock_wait
             host = _Host(data, opened)
             host.open_others(also)
             try:
-                incarnation = _recover(host, yes=yes, lock_wait_s=lock_wait_s)
+                is_recovered = _recover(host, yes=yes, lock_wait_s=lock_wait_s)
             except StoreDamaged:
                 host.check_not_damaged()
                 raise
@@ -138,14 +138,13 @@ def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool, lock_wait
         raise Failure(str(error)) from None
     except OSError as error:
         raise Failure(f"cannot recover {data}: {error}; fix that, and run `quorate recover` again") from None
-    if incarnation is None:
+    if not is_recovered:
         notice("nothing was changed")
         return FAILED
     for path in stores_set_aside(data):
         notice(f"a store is set aside in {path}: Quorate neither uses nor deletes it")
     notice(
-        f"{host.name} is the whole cluster now, in incarnation {incarnation}: start it as before, and "
-        "add nodes with `quorate serve --join`"
+        f"{host.name} is the whole cluster now: start it as before, and add nodes with `quorate serve --join`"
     )
     return DONE
 
@@ -259,11 +258,10 @@ def _recover_database(url: str, schema: str, *, yes: bool, lock_wait_s: float | 
     def is_confirmed() -> bool:
         return yes or _confirmed("Go on without the later writes?")
 
-    incarnation = databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s)
-    if incarnation is None:
+    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s):
         notice("nothing was changed")
         return FAILED
-    notice(f"the cluster is in incarnation {incarnation} now; its processes go on, or can be started")
+    notice(f"the cluster in the schema {schema} is recovered; its processes go on, or can be started")
     return DONE
 
 
@@ -296,8 +294,8 @@ def _opened(path: Path, name: str = "") -> Iterator[_Open]:
         yield directory, store
 
 
-def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> int | None:
-    """Returns the cluster's new incarnation, or None if the user refuses."""
+def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> bool:
+    """Returns False if the user refuses."""
     survivor = host.survivor()
     if survivor.earlier and not (host.first and host.first[0].is_unfinished):
         raise Failure(
@@ -310,7 +308,7 @@ def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> int | None
     for path in ([] if host.first else [host.data]) + host.unusable:
         notice(f"the store in {path} is damaged or gone: the recovery sets aside what is left of it")
     if not yes and not _confirmed(f"Make {host.name} the whole cluster, and give up the others for good?"):
-        return None
+        return False
     locks = OldLocks(lock_wait_s)
     _check_room(host.data, [other for other, _ in host.others.values()])
     if host.first is None:
@@ -322,7 +320,7 @@ def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> int | None
     cluster_id = successor_id(survivor.state.shard_map.cluster_id, int(now_s * 1000))
     directory.mark_unfinished()
     directory.raise_level(LEVEL)
-    incarnation = survivor.recover(cluster_id, now_s)
+    survivor.recover(cluster_id, now_s)
     store.sync()
     if directory.founding is None:
         [system] = [one.identity for one in store.replicas() if one.identity.group == SYSTEM_GROUP]
@@ -333,7 +331,7 @@ def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> int | None
     # Before the end: `serve` must not start the further processes as members of the previous cluster.
     host.retire_further(survivor.earlier)
     directory.mark_finished()
-    return incarnation
+    return True
 
 
 def _describe(survivor: Survivor, survivors: Mapping[str, str]) -> None:
