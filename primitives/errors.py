@@ -105,8 +105,7 @@ class BadPosition(QuorateError):
 
 
 class Deleted(QuorateError):
-    """The primitive was deleted during a watch or an iteration. Neither goes on in a later primitive of that
-    name. A new watch waits until it is created again."""
+    """The watched primitive was deleted. A new watch of the same name waits until it is created again."""
 
 
 class WatchOverflow(QuorateError):

@@ -28,7 +28,6 @@ from quorate.primitives.wire.records import (
     Move,
     Record,
     Register,
-    SessionOp,
     Type,
     encode_entry,
 )
@@ -103,8 +102,7 @@ class Waiters:
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
         """Remembers a command that was applied and will be answered later. ``number`` is that of its
         registration in this group. A retry replaces the request that came over the same connection."""
-        attends = command.type == Type.SESSION and command.op == SessionOp.ATTEND
-        kind = self._attending if attends else self._deferred
+        kind = self._attending if command.type == Type.SESSION else self._deferred
         waiting = kind.setdefault(number, {})
         key = command.slot, command.sequence
         if origin.connection == NodePart.NONE:
@@ -168,7 +166,6 @@ class Waiters:
 
     def pop_deferred(self, number: int, slot: int, sequence: int) -> tuple[Origin, ...]:
         """Returns the requests that a deferred reply goes to."""
-        found: tuple[Origin, ...] = ()
         for kind in (self._deferred, self._attending):
             waiting = kind.get(number)
             if waiting is not None and (slot, sequence) in waiting:
@@ -176,8 +173,8 @@ class Waiters:
                 self._forget_takes(number, (slot, sequence), origins)
                 if not waiting:
                     del kind[number]
-                found += origins
-        return found
+                return origins
+        return ()
 
     def pop_session(self, number: int) -> Iterator[Origin]:
         """Yields the requests of an ended session that waited for deferred replies."""

@@ -26,7 +26,6 @@ from quorate.shards.frontends.etcd.space import FIRST, KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.config import EtcdSettings
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 COUNT_S: Final = 2.0
 """How often revisions are counted."""
@@ -105,8 +104,7 @@ class ByAge:
 
     def _write(self, text: str) -> None:
         new = self._file.with_name(f"{self._file.name}.new")
-        with open(open_to_write(new), "w") as file:
-            file.write(text)
+        new.write_text(text)
         new.replace(self._file)
 
 

@@ -40,8 +40,7 @@ public final class DistributedGroup<K, V> {
      * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
      * <code>grace</code> it leaves at once.
      *
-     * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-     * disk, only a lost member can join, with metadata that is no larger.
+     * <p>A cancelled call leaves no member behind, which may take up to a second.
      *
      * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
      */
@@ -199,8 +198,7 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-         * disk, only a lost member can join, with metadata that is no larger.
+         * <p>A cancelled call leaves no member behind, which may take up to a second.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */
@@ -331,8 +329,7 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-         * disk, only a lost member can join, with metadata that is no larger.
+         * <p>A cancelled call leaves no member behind, which may take up to a second.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */

@@ -117,8 +117,7 @@ public final class DistributedLog<V> {
 
     /**
      * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-     * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-     * this.
+     * <code>back</code> is true: then the consumer gets entries again.
      *
      * @param options <code>back</code> (Boolean), <code>timeout</code>
      */
@@ -295,8 +294,7 @@ public final class DistributedLog<V> {
 
         /**
          * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-         * this.
+         * <code>back</code> is true: then the consumer gets entries again.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -456,8 +454,7 @@ public final class DistributedLog<V> {
 
         /**
          * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-         * this.
+         * <code>back</code> is true: then the consumer gets entries again.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
