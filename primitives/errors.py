@@ -105,7 +105,8 @@ class BadPosition(QuorateError):
 
 
 class Deleted(QuorateError):
-    """The watched primitive was deleted. A new watch of the same name waits until it is created again."""
+    """The primitive was deleted during a watch or an iteration. Neither goes on in a later primitive of that
+    name. A new watch waits until it is created again."""
 
 
 class WatchOverflow(QuorateError):

@@ -65,6 +65,8 @@ LEVEL_OF_MANY_WAITS: Final = 12
 """A group stores so many answers for a session that its calls on one slot need not share a small limit."""
 LEVEL_OF_PLAIN_JOURNAL: Final = 12
 """The active process converts a journal in PostgreSQL to format 2."""
+LEVEL_OF_RISING_TERM: Final = 12
+"""Every node tells etcd's clients a term that rises with elections. Earlier releases always tell 1."""
 
 LEVEL: Final = 12
 """The highest level that this release knows."""

@@ -7,7 +7,16 @@ from collections.abc import Sequence
 from quorate.raftgroup.ordering import hear_goal, send
 from quorate.raftgroup.quiescence import may_follower_quiesce
 from quorate.raftgroup.state import State, become_follower
-from quorate.raftgroup.types import NOBODY, Entry, Index, InvariantViolation, Message, MessageKind, Role
+from quorate.raftgroup.types import (
+    NOBODY,
+    Entry,
+    Index,
+    InvariantViolation,
+    Message,
+    MessageKind,
+    Role,
+    lost_entries,
+)
 
 
 def on_append(s: State, m: Message) -> None:
@@ -53,9 +62,7 @@ def on_heartbeat(s: State, m: Message) -> None:
     s.elapsed = 0
     if m.commit > s.commit:
         if m.commit > s.log.last:
-            raise InvariantViolation(
-                f"replica {s.id} ends in {s.log.last}, but acknowledged {m.commit}: its log lost entries"
-            )
+            raise lost_entries(s.id, s.log.last, m.commit)
         s.commit = m.commit
     if m.hint:  # Otherwise the leader may have committed more than it says.
         hear_goal(s, m.hint)

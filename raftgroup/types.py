@@ -18,6 +18,15 @@ class InvariantViolation(BaseException):
     """An assumption of the algorithm does not hold. Never caught: the node stops before it does harm."""
 
 
+def lost_entries(replica: int, last: int, acknowledged: int) -> InvariantViolation:
+    """The error of a replica that has less than it acknowledged. Unlike the others, it needs no bug."""
+    return InvariantViolation(
+        f"replica {replica} ends in {last}, but acknowledged {acknowledged}: its log lost entries. Its data "
+        "may be an older copy, or its disk may have lost writes: do not start the node with it again, but "
+        "replace the node"
+    )
+
+
 class EntryKind:
     """The meaning of an entry's data. Never renumber."""
 

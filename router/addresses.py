@@ -41,13 +41,13 @@ def parse_url(url: str) -> ClusterUrl:
     if not isinstance(url, str):
         raise TypeError(f"the URL must be a str, not {type(url).__name__}")
     try:
-        parts = urlsplit(url)
+        parts = urlsplit(url.removesuffix("#"), allow_fragments=False)
     except ValueError as error:
         raise ValueError(f"not a URL: {url!r}: {error}") from None
     if parts.scheme not in ("quorate", "quorates") or not url.startswith(f"{parts.scheme}://"):
         raise ValueError(f"the URL must begin with quorate://: {url!r}")
-    if parts.fragment:
-        raise ValueError(f"the URL must not have a part after '#': {url!r}")
+    if parts.path.startswith("#"):
+        raise ValueError(f"the URL must not have '#' after its addresses: {url!r}")
     options = _options(url, parts.query)
     _, at, hosts = parts.netloc.rpartition("@")
     if at or "token_file" in options:
@@ -59,7 +59,7 @@ def parse_url(url: str) -> ClusterUrl:
     if len(addresses) > ADDRESSES_MAX:
         raise ValueError(f"the URL names {len(addresses)} addresses; at most {ADDRESSES_MAX} are taken")
     tls = Tls(*map(options.get, _FILES)) if parts.scheme == "quorates" else None
-    return ClusterUrl(addresses, _namespace(url, parts.path), tls)
+    return ClusterUrl(addresses, _namespace(parts.path), tls)
 
 
 def _options(url: str, query: str) -> dict[str, str]:
@@ -99,12 +99,10 @@ def _address(url: str, host: str) -> str:
     return f"[{name}]:{port or PORT}" if ":" in name else f"{name}:{port or PORT}"
 
 
-def _namespace(url: str, path: str) -> str:
-    name = unquote(path.removeprefix("/"))
-    if "/" in name:
-        raise ValueError(f"the URL's path is one namespace, without '/': {url!r}")
+def _namespace(path: str) -> str:
+    """The whole path, without a slash at either end. The clients for Go and Java read it in the same way."""
     try:
-        return check_namespace(name)
+        return check_namespace(unquote(path.removeprefix("/").removesuffix("/")))
     except TooLarge as error:
         raise ValueError(str(error)) from None
 

@@ -28,7 +28,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.host.catalog import REMAINS
+from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
+from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"
@@ -40,6 +43,8 @@ CHUNKS: Final = "chunks"
 """The directory of the shared chunks, beside the backups that use them."""
 _START: Final = struct.Struct(f">{len(MAGIC)}sH")
 _OWN: Final = GROUP_SLOT.to_bytes(2, "big")
+_REMAINS: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
+"""What follows the slot in the rows of which a restore puts two into each slot."""
 _HEAD: Final = struct.Struct(">BII32s")
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
@@ -47,7 +52,7 @@ _READ_BYTES: Final = 1 << 20
 
 def count_entries(keys: Iterable[bytes]) -> int:
     """How many rows belong to primitives. The others are the group's own, such as sessions and history."""
-    return sum([key[2:4] != _OWN for key in keys])
+    return sum([key[2:4] != _OWN and not key.startswith(_REMAINS, 2) for key in keys])
 
 
 def padding(size: int) -> bytes:
@@ -119,11 +124,6 @@ class BackupWriter:
                 sync_directory(folder)
         self.add(Kind.END, self._heads.digest())
 
-    @property
-    def shared_paths(self) -> list[Path]:
-        """The folders of this backup's chunks, and the chunks that it has brought."""
-        return [*self._folders, *self._created]
-
     def abandon(self) -> None:
         """Deletes the chunks that this backup has brought. They could fill the disk for all later ones."""
         for path in self._created:
@@ -161,7 +161,7 @@ def chunk_path(chunks: Path, digest: bytes) -> Path:
 
 def write_durably(path: Path, content: bytes) -> None:
     """Writes a file that only its owner can read, and syncs it, but not its directory."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    descriptor = open_to_write(path)
     with open(descriptor, "wb") as file:
         file.write(content)
         file.flush()

@@ -8,12 +8,14 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.ops.backups.restoring import Summary, fill
+from quorate.ops.backups.archive import BackupDamaged
+from quorate.ops.backups.old_locks import OldLocks
+from quorate.ops.backups.restoring import Reading, Summary, fill
 from quorate.ops.cli.exits import Failure, notice, reported_as
 from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
@@ -21,7 +23,7 @@ from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
 from quorate.shards.node.offline.recovering import NUMBERS_SKIPPED, Survivor
 from quorate.shards.node.offline.restoring import Restored, Wishes
-from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
 from quorate.shards.storage.database.cache import CacheDirectory
@@ -42,7 +44,7 @@ from quorate.shards.storage.database.replacing import replace, seize
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.database.steps import NODE_NAME, Identity
 from quorate.shards.storage.store.directory import DirectoryRefused
-from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
@@ -71,32 +73,46 @@ def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
     with (
         reported_as(Failure, JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged),
         closing(DatabaseConnection(url, PATIENCE_S)) as connection,
-        closing(CacheDirectory(None, StoreSettings())) as cache,
+        closing(CacheDirectory(None, OFFLINE)) as cache,
     ):
-        yield _Workplace(PostgresJournal(connection, schema), cache)
+        try:
+            yield _Workplace(PostgresJournal(connection, schema), cache)
+        except StoreFull:
+            raise Failure(
+                f"the disk of {cache.path.parent} has no space left for a temporary copy of the data: free "
+                "some or set TMPDIR to a larger disk, and run the command again"
+            ) from None
 
 
-def restore(path: Path, url: str, schema: str, groups: int | None) -> tuple[Summary, Restored]:
+def restore(
+    path: Path, url: str, schema: str, groups: int | None, *, lock_wait_s: float | None
+) -> tuple[Summary, Restored]:
     """Founds a cluster in a schema that has none, with everything in a backup. After an interruption, no
     process serves from the schema until this is repeated. Raises ``BackupDamaged``, Failure."""
     with _workplace(url, schema) as place:
-        journal = place.journal
-        _check_unused(journal)  # Before the backup is read, which may take minutes.
+        journal, locks = place.journal, OldLocks(lock_wait_s)
+        with suppress(NoJournal):
+            _unused(journal)
+        # Reading the backup may take minutes, in which a process would found an empty cluster here.
+        successor = successor_id(Reading(path).cluster(), int(time.time() * 1000))
+        finish(journal.create(Record(1, bytes(16), successor, 0, UNFINISHED)))
+        _unused(journal)  # A process may have been quicker.
         store, store_id = place.new_store(), secrets.token_bytes(16)
-        # The number of replicas stays as it is, for the way back to Raft.
-        summary, restored, admission = fill(path, store, NODE_NAME, store_id, Wishes(groups, ordering=RAFT))
-        finish(journal.create(Record(1, bytes(16), restored.cluster_id, 0, UNFINISHED)))
-        writer = finish(seize(journal, _check_unused(journal) or finish(journal.look())))
+        wishes = Wishes(groups, ordering=RAFT)  # The number of replicas stays, for the way back to Raft.
+        try:
+            summary, restored, admission = fill(path, store, NODE_NAME, store_id, wishes)
+        except (BackupDamaged, StoreFailed):
+            notice(f"the schema {schema} waits for another restore; to free it, run {journal.removal}")
+            raise
+        locks.outlast(restored.lease_ms)
+        writer = finish(seize(journal, _unused(journal)))
         finish(replace(writer, Cache(store, Identity(store_id, LEVEL, admission)), restored.cluster_id))
     return summary, restored
 
 
-def _check_unused(journal: PostgresJournal) -> Look | None:
-    """Raises Failure if the schema has a cluster. Returns what an unfinished restore has left."""
-    try:
-        look = finish(journal.look())
-    except NoJournal:
-        return None
+def _unused(journal: PostgresJournal) -> Look:
+    """The journal of an unfinished restore. Raises Failure if the schema has a cluster."""
+    look = finish(journal.look())
     if look.head.base:
         raise Failure(
             f"the schema {journal.schema} has cluster {look.head.cluster.hex()} already: choose another "
@@ -105,9 +121,9 @@ def _check_unused(journal: PostgresJournal) -> Look | None:
     return look
 
 
-def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | None:
-    """Makes what the journal has the whole cluster, under a new id. Returns its incarnation, or None unless
-    the user confirms. Raises Failure."""
+def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wait_s: float | None) -> bool:
+    """Makes what the journal has the whole cluster, under a new id. Returns False unless the user
+    confirms. Raises Failure."""
     with _workplace(url, schema) as place:
         journal = place.journal
         look = _quiet(journal)
@@ -130,8 +146,9 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | No
                 "of the processes' own release"
             )
         if not is_confirmed():
-            return None
+            return False
         writer = finish(seize(journal, look))
+        locks = OldLocks(lock_wait_s)
         latest = survivor.state.shard_map.cluster_id
         for report in look.reports:  # The database may be from before an earlier recovery.
             latest = report.cluster if is_successor(report.cluster, latest) else latest
@@ -139,13 +156,14 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | No
         cluster = successor_id(latest, int(now_s * 1000))
         # The same dump may have been restored before, and its ids handed out.
         skipped = NUMBERS_SKIPPED + look.head_age_ms * _NUMBERS_A_MS
-        incarnation = survivor.recover(cluster, int(now_s), skipped=skipped)
+        survivor.recover(cluster, now_s, skipped=skipped)
         known = cache.identity
         if known.admission is not None:
             admission = decode_admission(known.admission)._replace(cluster_id=cluster)
             cache.identity = Identity(known.store_id, known.level, encode_admission(admission))
+        locks.outlast(survivor.lease_ms)
         finish(replace(writer, cache, cluster))
-    return incarnation
+    return True
 
 
 def _quiet(journal: PostgresJournal) -> Look:

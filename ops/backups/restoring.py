@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import xxhash
 
 from quorate.ops.backups.archive import BackupDamaged, BackupReader, Kind, Record, count_entries
+from quorate.ops.backups.old_locks import OldLocks
 from quorate.ops.backups.retention import backups_in, last_saved
 from quorate.ops.cli.exits import Failure, reported_as
 from quorate.primitives.errors import ProtocolError
@@ -30,7 +31,7 @@ from quorate.shards.node.offline.restoring import Restored, Restoring, Wishes, s
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_further_stores
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 _PAUSE_S: Final = 0.01
 _GROUP_BYTES: Final = 4
@@ -72,6 +73,8 @@ class Reading:
         self._reader: Final = BackupReader(path)
         self._about: dict[str, Any] = {}
         self._groups: Final[dict[GroupId, Group]] = {}
+        self.removed: Final[list[GroupId]] = []
+        """After all steps: the groups that were removed while they were saved. Others have their slots."""
 
     def steps(self) -> Iterator[tuple[Group, list[tuple[bytes, bytes]]]]:
         """Yields each group once without rows, when it begins, and then with each batch of its rows. Raises
@@ -118,12 +121,19 @@ class Reading:
 
     def _check(self) -> None:
         path = self._reader.path
-        parts = [str(one.group) for one in self._groups.values() if not one.is_whole]
-        if parts:
-            raise BackupDamaged(f"{path} has only a part of group {', '.join(parts)}")
+        self.removed.extend(one.group for one in self._groups.values() if not one.is_whole)
+        for group in self.removed:
+            del self._groups[group]
         missing = slots_missing(one.slots for one in self._groups.values())
         if missing or SYSTEM_GROUP not in self._groups or not self._about:
             raise BackupDamaged(f"{path} lacks a part of the cluster")
+
+    def cluster(self) -> bytes:
+        """Reads only the beginning, and returns the cluster's id. Raises :class:`BackupDamaged`."""
+        for _ in self.steps():
+            if self._about:
+                break
+        return bytes.fromhex(self._about["cluster"])
 
     def summary(self) -> Summary:
         """Sums up the backup. Call it after all steps."""
@@ -160,17 +170,20 @@ def verify(path: Path) -> Summary:
     return reading.summary()
 
 
-def restore(path: Path, data: Path, name: str, wishes: Wishes) -> tuple[Summary, Restored]:
+def restore(
+    path: Path, data: Path, name: str, wishes: Wishes, *, lock_wait_s: float | None = None
+) -> tuple[Summary, Restored]:
     """Creates the data directory of a node that is the whole cluster, with everything in a backup. If that
     fails or is interrupted, the directory is left as it was. Raises :class:`BackupDamaged`, Failure."""
-    existed = data.exists()
+    existed, locks = data.exists(), OldLocks(lock_wait_s)
     with reported_as(Failure, DirectoryRefused, StoreDamaged):
         _remove_unfinished(data)
         check_no_further_stores(data)
         directory = StoreDirectory.open(data, name)
     try:
         directory.mark_unfinished(restores=True)
-        outcome = _restore(path, directory, wishes)
+        summary, restored = _restore(path, directory, wishes)
+        locks.outlast(restored.lease_ms)
         directory.mark_finished()
     except BaseException as error:
         _clear(data)
@@ -183,11 +196,11 @@ def restore(path: Path, data: Path, name: str, wishes: Wishes) -> tuple[Summary,
             raise Failure(str(error)) from None
         raise
     directory.close()
-    return outcome
+    return summary, restored
 
 
 def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Summary, Restored]:
-    with closing(RocksStore.open(directory)) as store:
+    with closing(RocksStore.open(directory, OFFLINE)) as store:
         summary, restored, admission = fill(path, store, directory.name, directory.store_id, wishes)
         store.sync()
     directory.raise_level(LEVEL)
@@ -206,11 +219,13 @@ def fill(
             restoring.add(group.group, rows)
         else:
             restoring.begin(group.group)
+    for removed in reading.removed:
+        restoring.drop(removed)
     summary = reading.summary()
-    now_s = int(time.time())
-    cluster_id = successor_id(bytes.fromhex(summary.cluster), now_s * 1000)
+    now_s = time.time()
+    cluster_id = successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
     restored = restoring.finish(
-        name, store_id, cluster_id, saved_s=int(summary.time), now_s=now_s, wishes=wishes
+        name, store_id, cluster_id, saved_s=float(summary.time), now_s=now_s, wishes=wishes
     )
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
     return summary, restored, sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))

@@ -8,7 +8,7 @@ import os
 import secrets
 import struct
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
@@ -25,6 +25,7 @@ from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
 from quorate.shards.node.offline.restoring import slots_missing
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
 from quorate.shards.storage.store.small_file import sync_directory
 
 CHUNK_BYTES: Final = 512 << 10
@@ -35,6 +36,9 @@ _TRIES_MAX: Final = 10
 """How often a group is read from the beginning, or groups are read again whose slots have moved."""
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
+
+Tell = Callable[[tuple[int, int]], object]
+"""Takes how many groups are saved, and of how many."""
 
 
 class Saved(NamedTuple):
@@ -55,14 +59,14 @@ class _Lost(Exception):
 
 
 async def save(
-    client: Client, target: Path, *, keep: int | None = None, tell: Callable[[str], object] = lambda _: None
+    client: Client, target: Path, *, keep: int | None = None, tell: Tell = lambda _: None
 ) -> Saved:
     """Saves a backup to the file ``target``, or as a new file into the directory ``target``. Backups in a
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.
 
     Each group is saved as it is at one moment, but groups at different ones. ``keep``: how many backups the
-    directory keeps. ``tell`` is called with the name of each step. Raises Failure.
+    directory keeps. ``tell`` is called before each group. Raises Failure.
     """
     with _destination(target) as (path, chunks):
         with _new_file(path) as file:
@@ -79,9 +83,8 @@ async def save(
             except BaseException:
                 writer.abandon()
                 raise
-            finally:
-                if chunks is not None:
-                    _give_to_owner(target, [file.fileno(), chunks, *writer.shared_paths])
+        if chunks is not None:
+            give_to_owner(target, lambda name: name == path.name)
         if chunks is not None and keep is not None:
             remove_old(target, keep, path)
     return Saved(path, saving.groups, saving.entries, saving.size, writer.written_bytes)
@@ -90,6 +93,8 @@ async def save(
 @contextmanager
 def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
     """The path of the new backup, and of the chunks that it shares with others, if any."""
+    if target.is_symlink():
+        refuse_links(target.parent, lambda name: name == target.name)
     if not target.is_dir():
         if target.exists() and not target.is_file():  # The new file would take its place.
             raise Failure(f"{target} is a device or a pipe: save the backup to a file or a directory")
@@ -102,33 +107,30 @@ def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
 @contextmanager
 def locked(directory: Path) -> Iterator[None]:
     """Locks a directory, so that no other process saves or removes backups there. Raises Failure."""
+    refuse_links(directory, _is_of_backups)
     try:
-        lock = DirectoryLock(directory / "lock")
+        # The owner's scheduled backups must be able to use what root leaves.
+        lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_of_backups))
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
         raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
     try:
-        _give_to_owner(directory, [directory / "lock"])
+        give_to_owner(directory, lambda name: name == "lock")
         yield
     finally:
         lock.release()
 
 
-def _give_to_owner(directory: Path, files: Sequence[Path | int]) -> None:
-    """As root, gives files to the directory's owner, whose scheduled backups could not use them otherwise."""
-    owner = directory.stat()
-    if os.geteuid() == 0 != owner.st_uid:
-        for file in files:
-            # A chunk may be gone again, and some network file systems refuse root.
-            with suppress(FileNotFoundError, PermissionError):
-                os.chown(file, owner.st_uid, owner.st_gid, follow_symlinks=isinstance(file, int))
+def _is_of_backups(name: str) -> bool:
+    """Whether saving or removing backups writes to this entry of their directory."""
+    return name in ("lock", CHUNKS)
 
 
 @contextmanager
 def _new_file(path: Path) -> Iterator[BinaryIO]:
     """A file that gets its name at the end of the block, when it is durable. After an error there is none."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600), "wb") as file:
+    with open(open_to_write(part, os.O_WRONLY), "wb") as file:
         if not _is_mine(file, part):
             raise Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
         try:
@@ -158,9 +160,7 @@ def _is_mine(file: BinaryIO, part: Path) -> bool:
 class Saving:
     """Reads the cluster's groups into a backup."""
 
-    def __init__(
-        self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Callable[[str], object]
-    ) -> None:
+    def __init__(self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Tell) -> None:
         """``add`` takes the kind and the content of each record."""
         self._client: Final = client
         self._add: Final = add
@@ -191,8 +191,8 @@ class Saving:
         await self._add(Kind.ABOUT, json.dumps(about).encode())
         groups = set(shard_map.groups) - {SYSTEM_GROUP}
         for _ in range(_TRIES_MAX):
-            for number, group in enumerate(sorted(groups), start=1):
-                self._tell(f"group {number} of {len(groups)}")
+            for done, group in enumerate(sorted(groups)):
+                self._tell((done, len(groups)))
                 await self._group(group)
             missing = slots_missing(head.slots for head in self._heads.values())
             if not missing:
@@ -222,6 +222,9 @@ class Saving:
         """Saves the state of a group. Raises :class:`_Lost` if that has to begin again."""
         _, head = await anext(rows)
         await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
+        # A reader forgets the earlier state of the group here, even if this one is never finished.
+        self._heads.pop(group, None)
+        self._sizes.pop(group, None)
         chunk: list[bytes] = []
         keys: list[bytes] = []
         chunk_size = count = entries = size = 0

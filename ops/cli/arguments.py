@@ -54,6 +54,10 @@ def _positive(text: str) -> int:
     return number
 
 
+def _seconds_or_zero(text: str) -> float:
+    return 0.0 if text in ("0", "0s") else parse_seconds(text)
+
+
 def _words(text: str) -> tuple[str, ...]:
     words = tuple(part.strip() for part in text.split(","))
     if not all(words):
@@ -144,6 +148,7 @@ Ranges = Annotated[tuple[tuple[int, int], ...], read_by(_ranges, "N-M,…")]
 Rate = Annotated[float, read_by(_rate, "N")]
 Revision = Annotated[int, read_by(_revision, "N")]
 Seconds = Annotated[float, read_by(parse_seconds, "DURATION"), Parameter(show_default=show_seconds)]
+SecondsOrZero = Annotated[float, read_by(_seconds_or_zero, "DURATION")]
 Directory = Annotated[Path, Parameter(metavar="DIR", read=_target)]
 """An empty name, as of an unset shell variable, is a mistake, and not the current directory."""
 Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_target)]

@@ -117,6 +117,9 @@ PROBE: Final = "reach"
 """It only reads, and does not wait for a session that cannot be opened."""
 READING: Final = (PROBE, "exists", "position", "wait_for", "wait_for_change")
 """They only read, although they take no ``read`` argument. So clients may send them again."""
+REPEATABLE: Final = ("Latch.wait",)
+"""The cluster keeps them as it does calls that take something, but they change nothing. So clients may send
+them again, too."""
 WAITING: Final = ("wait_for", "wait_for_change", "send_all")
 """They take nothing, but wait for another call, which they must not hold back."""
 BY_BYTES: Final = ("Multimap",)
@@ -374,6 +377,7 @@ MESSAGES: Final = (
             Field(
                 "state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."
             ),
+            Field("outage", "str", doc="Why the service reaches no node; empty if it reaches one."),
         ],
         "A promise. One answers each ping, and one comes unasked when a grant is lost.",
     ),

@@ -80,6 +80,9 @@ BY_HAND: Final = {
  * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
  * is tried again after {@code retryIn}; an {@code Error} also ends this call. The options are those of
  * {@code take}.
+ *
+ * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
+ * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
  */
 public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
     while (true) {
@@ -87,6 +90,7 @@ public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) 
             try {
                 if (task.isValid()) worker.accept(task);
             } catch (Throwable error) {
+                if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
                 if (Thread.currentThread().isInterrupted()) throw error;
                 Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
                 try {
@@ -95,6 +99,7 @@ public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) 
                     if (error instanceof Error fatal) throw fatal;
                 }
             }
+            if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
             if (task.isValid()) task.complete();
         } catch (OutcomeUnknownException | SessionLostException error) {
             Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
@@ -368,6 +373,8 @@ class _Writer:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if method.name in rules.WAITING:
             chain.append(".waiting()")
+        if f"{service.name}.{method.name}" in rules.REPEATABLE:
+            chain.append(".harmless()")
         if method.name in NEIGHBOURS:
             chain.append(".ofAllKeys()")
         if method.name == "tail":
@@ -490,6 +497,8 @@ class _Writer:
             "TARGET": target,
             "STEPS": steps,
             "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
+            "CONSUME_FROM": self.messages["LogServiceConsumeRequest"].fields[2],
+            "ENTRY_INDEX": self.messages["LogEntry"].fields[0],
         }
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":

@@ -394,10 +394,14 @@ def grpc() -> Iterator[str]:
     yield maxima(
         ("Request", size(http2.MESSAGE_BYTES_MAX)),
         ("Elements of a list in a request", count(messages.MEMBERS_MAX)),
+        (
+            "Time in which a client reads nothing, unless its session timeout is longer",
+            seconds(connection_limits.UNREAD_S),
+        ),
         ("Connections to one proxy", count(proxy.CONNECTIONS_MAX)),
         ("Sessions at one proxy or node", count(service.SESSIONS_MAX)),
         ("Grants of a session", count(sessions.HOLDS_MAX)),
-        ("Watches, listings and taking calls of one connection, outside a batch", count(service.STREAMS_MAX)),
+        ("Watches, listings and calls of one connection, outside a batch", count(service.STREAMS_MAX)),
         ("Calls in flight on a batch stream", size(batches.BYTES_MAX)),
         ("Calls in flight before a Go or Java client holds further ones back", size(in_go("weightMax"))),
         ("Calls of a Go or Java client that wait to take or acquire", size(in_go("takingMax"))),
@@ -405,7 +409,8 @@ def grpc() -> Iterator[str]:
     yield paragraph(
         f"""A call counts as its request plus {size(batches.CALL_BYTES)}, so a Go or Java client can have
         nearly {count(in_go("takingMax") // batches.CALL_BYTES)} calls that wait. They hold no other call
-        back. Further waiting calls, watches and listings fail with {OVERLOADED}."""
+        back. Further waiting calls, watches and listings fail with {OVERLOADED}. So do calls that are held
+        back, once no call was answered for 5 s."""
     )
     yield paragraph(
         """Go and Java split bulk calls such as `put_many` into several requests. They do not split

@@ -28,7 +28,10 @@ _KINDS: Final = {
         "Send one request, and read one response. To give up, send a second, empty request: the response then"
         " comes after all, or the call ends as CANCELLED. A gRPC deadline may lose what the call took."
     ),
-    "pulling": "The first request asks for the first item. Each further, empty one asks for the next.",
+    "pulling": (
+        "The first request asks for the first item. Each further one asks for the next. It is empty, or has"
+        " only `from`: the first entry that is not done yet."
+    ),
     "watching": "The first response has no event: the watch has begun. Later ones may have only a position.",
 }
 _UNITS: Final = {"key": "CBOR: a text, bytes or an integer.", "value": "CBOR.", "seconds": "In seconds."}

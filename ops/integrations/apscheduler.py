@@ -241,9 +241,13 @@ class JobStore(BaseJobStore):
         stored, record = _fields(entry), self._record(job)
         last = stored.get("last")
         if last is not None and record["next"] is not None and record["next"] <= last:
-            self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
             following = job.trigger.get_next_fire_time(last, max(last, datetime.now(UTC)))
             record = self._advanced(job, following)
+            if following is None and _utc(job.next_run_time) != last:
+                text = "Job %r will not run at %s: a job with its id ran later, at %s. Give it another id"
+                self._logger.warning(text, job.id, job.next_run_time, last)
+            else:
+                self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
         record.update(last=last, claim=stored.get("claim"))
         ttl = _ttl(record)
         return self._jobs.replace(job.id, record, revision=entry.revision, ttl=ttl, timeout=self._timeout)
@@ -348,9 +352,10 @@ class JobStore(BaseJobStore):
             self._give_back()
 
     def _wake(self, *_: object) -> None:
+        loop = getattr(self._scheduler, "_eventloop", None)  # It may close without a shutdown.
         if self._scheduler is None:
             self._woken.set()
-        elif self._scheduler.state == STATE_RUNNING:
+        elif self._scheduler.state == STATE_RUNNING and not (loop is not None and loop.is_closed()):
             self._scheduler.wakeup()
         else:
             self._give_back()  # A shutdown first waits for the jobs that run, which may take hours.

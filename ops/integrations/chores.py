@@ -21,8 +21,10 @@ logger: Final = logging.getLogger("quorate.chores")
 class Chore:
     """Work that a thread repeats until its client is closed."""
 
-    def __init__(self, work: Callable[[], object]) -> None:
+    def __init__(self, work: Callable[[], object], pause: float | None = None) -> None:
+        """``pause`` is in seconds; by default ``PAUSE_S``."""
         self._work: Final = work
+        self._pause: Final = pause
         self._process = 0
 
     def start(self) -> None:
@@ -33,7 +35,7 @@ class Chore:
 
     def _repeat(self) -> None:
         while True:
-            time.sleep(PAUSE_S)
+            time.sleep(self._pause or PAUSE_S)
             try:
                 self._work()
             except (ClientClosed, PermissionDenied) as error:

@@ -16,6 +16,7 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
+from quorate.ops.integrations import deadlines
 from quorate.ops.integrations.clients import Shared, call_each, check_options, check_seconds, time_to_live
 from quorate.ops.integrations.outages import TRANSIENT, outage_of
 from quorate.ops.integrations.parts import LargeMap, is_large
@@ -43,7 +44,9 @@ class Cache(BaseCache):
     TimeoutError), ``outage_is_miss`` and ``map``. By default each ``KEY_PREFIX`` has its own map, and
     ``clear`` empties only that. Entries expire, but are never evicted. A value above 64 MiB is not stored,
     and its key's entry is removed: ``add`` returns False, and ``set_many`` returns the key. ``incr`` counts
-    in 64 bits. A time to live above 139 years means forever.
+    in 64 bits. A time to live above 139 years means forever. Timeouts count by the wall clock, also during
+    an outage, so the hosts' clocks must agree. For an integer or a value above 1 MiB, that takes a second
+    entry and further round trips.
 
     ``LOCATION`` may also be one string with commas or semicolons between the URLs. All URLs name nodes of one
     cluster, and must agree in scheme, namespace and options.
@@ -86,12 +89,12 @@ class Cache(BaseCache):
         return None if seconds is None else time_to_live(max(0.0, float(seconds)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._ask(None, LargeMap.get, self._key(key, version))
+        stored = self._ask(None, _get, self._key(key, version))
         return default if stored is None else _decode(stored)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         wanted: dict[Any, Any] = {self._key(key, version): key for key in keys}
-        return {wanted[key]: _decode(v) for key, v in self._ask({}, LargeMap.get_many, wanted).items()}
+        return {wanted[key]: _decode(v) for key, v in self._ask({}, _get_many, wanted).items()}
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
         return bool(self._ask(False, _contains, self._key(key, version)))
@@ -120,7 +123,7 @@ class Cache(BaseCache):
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return self.delete(key, version)
-        return bool(self._ask(False, LargeMap.set_ttl, self._key(key, version), ttl))
+        return bool(self._ask(False, deadlines.renew, self._key(key, version), ttl))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         total: int | None = None
@@ -176,38 +179,66 @@ def _url_of(location: object) -> str | None:
     return f"{scheme}{','.join(addresses)}{'/' if rest else ''}{rest}"
 
 
+def _find(large: LargeMap, key: Any, timeout: float) -> Any:
+    """Returns what the map has under a key; None if it is missing or past its deadline."""
+    stored = large.map.get(key, timeout=timeout)
+    return None if stored is None else deadlines.alive(large, {key: stored}, timeout=timeout).get(key)
+
+
+def _get(large: LargeMap, key: Any, *, timeout: float) -> Any:
+    return large.whole(key, _find(large, key, timeout), timeout=timeout)
+
+
+def _get_many(large: LargeMap, keys: Collection[Any], *, timeout: float) -> dict[Any, Any]:
+    found = deadlines.alive(large, large.map.get_many(keys, timeout=timeout), timeout=timeout)
+    return large.all_whole(found, timeout=timeout)
+
+
 def _contains(large: LargeMap, key: Any, *, timeout: float) -> bool:
-    return large.map.contains(key, timeout=timeout)
+    return _find(large, key, timeout) is not None
 
 
 def _add(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    value = deadlines.stamped(value, ttl, is_added=True)
     try:
         with large.stored(key, value, ttl, timeout=timeout) as stored:
-            return large.map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
+            while not large.map.put_if_absent(key, stored, ttl=ttl, timeout=timeout):
+                if (entry := large.map.entry(key, timeout=timeout)) is not None:
+                    if not deadlines.is_overdue(large, key, entry, timeout=timeout):
+                        return False
+                    if large.map.remove(key, revision=entry.revision, timeout=timeout):
+                        large.parts.discard(entry.value, timeout=timeout)
     except TooLarge as error:
         _report_dropped(key, error)
         return False
+    deadlines.note(large, {key: value}, ttl, timeout=timeout)
+    return True
 
 
 def _set(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    value = deadlines.stamped(value, ttl)
     try:
         large.put(key, value, ttl=ttl, timeout=timeout)
     except TooLarge as error:
         _report_dropped(key, error)
         large.remove(key, timeout=timeout)  # Its previous value is out of date.
         return False
+    deadlines.note(large, {key: value}, ttl, timeout=timeout)
     return True
 
 
 def _set_many(large: LargeMap, items: dict[Any, Any], ttl: float | None, *, timeout: float) -> list[Any]:
-    small = {key: value for key, value in items.items() if not is_large(value)}
+    small = {key: deadlines.stamped(value, ttl) for key, value in items.items() if not is_large(value)}
     large.map.put_many(small, ttl=ttl, timeout=timeout)
+    deadlines.note(large, small, ttl, timeout=timeout)
     large.discard_replaced(small, timeout=timeout)
     others = (key for key in items if key not in small)
     return [key for key in others if not _set(large, key, items[key], ttl, timeout=timeout)]
 
 
 def _increment(large: LargeMap, key: Any, delta: int, *, timeout: float) -> int:
+    if not _contains(large, key, timeout=timeout):
+        raise KeyError(key)
     return large.map.increment(key, delta, create=False, timeout=timeout)
 
 

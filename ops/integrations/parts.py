@@ -244,7 +244,10 @@ class LargeMap:
 
     def get_many(self, keys: Collection[Any], *, timeout: float | None) -> dict[Any, Any]:
         """Returns the values of those keys that have one."""
-        found = self.map.get_many(keys, timeout=timeout)
+        return self.all_whole(self.map.get_many(keys, timeout=timeout), timeout=timeout)
+
+    def all_whole(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
+        """Like :meth:`whole` for each key. Leaves out the values that are gone."""
         values = {key: self.whole(key, one, timeout=timeout) for key, one in found.items()}
         return {key: value for key, value in values.items() if value is not None}
 

@@ -96,7 +96,7 @@ def _is_unused(directory: Path) -> bool:
     from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
     from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
     from quorate.shards.storage.store.own_files import is_own_file
-    from quorate.shards.storage.store.rocks import RocksStore
+    from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
     if not (directory / "store").exists():
         own = filter(is_own_file, directory.iterdir() if directory.is_dir() else ())
@@ -104,7 +104,7 @@ def _is_unused(directory: Path) -> bool:
     try:
         with (
             closing(StoreDirectory.open(directory, node_of(directory))) as opened,
-            closing(RocksStore.open(opened)) as store,
+            closing(RocksStore.open(opened, OFFLINE)) as store,
         ):
             return not list(store.replicas())
     except (DirectoryRefused, StoreDamaged, StoreFailed):

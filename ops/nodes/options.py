@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import math
 import re
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, get_args, get_type_hints
@@ -395,6 +396,12 @@ def _modules(given: str | Sequence[str], flag: str) -> tuple[str, ...]:
         if not all(part.isidentifier() for part in name.split(".")):
             raise Failure(f"--{flag} {name}: name a module as Python imports it, such as shop.auctions")
     return tuple(dict.fromkeys(_each(given)))
+
+
+def etcd_flags(addresses: Mapping[str, object]) -> str:
+    """The end of a printed command that serves the etcd API at these addresses, by namespace."""
+    values = (f"{address}{namespace and '/'}{namespace}" for namespace, address in addresses.items())
+    return "".join(f" --etcd {shlex.quote(value)}" for value in values)
 
 
 def _etcd_addresses(given: str | Sequence[str], flag: str) -> tuple[tuple[Address, str], ...]:

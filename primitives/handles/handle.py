@@ -178,7 +178,8 @@ class ClientPort(Protocol):
         """Executes a command, and first creates the primitive if it does not exist. The answer's code is OK
         or CONDITION. Await the result at once: the command may have started already.
 
-        ``key`` chooses the partition by its hash; otherwise it is ``partition``, or 0.
+        ``key`` chooses the partition by its hash; otherwise it is ``partition``, or 0. Without ``key``,
+        commands and queries raise Deleted if the name has gone to a primitive with other partitions.
 
         ``deferred``: the answer grants something and may come later. It is returned only while the lease that
         the grant depends on is valid; otherwise SessionLost is raised. Call :meth:`lease` before the next
@@ -403,7 +404,8 @@ def check_revision(revision: int, what: str = "revision") -> int:
     return revision
 
 
-def _has_event_loop() -> bool:
+def has_event_loop() -> bool:
+    """Returns False in the simulator, which runs handles without tasks."""
     try:
         anyio.current_time()
     except RuntimeError:  # Releases of anyio differ in the subclass.
@@ -415,7 +417,7 @@ async def together(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
     """Runs ``calls`` concurrently and returns their results in order. The first error cancels the others and
     is raised itself, without an exception group. Without an event loop, as in the simulator, they take turns.
     """
-    if len(calls) <= 1 or not _has_event_loop():
+    if len(calls) <= 1 or not has_event_loop():
         return [await call() for call in calls]
     results: dict[int, T] = {}
     errors: list[Exception] = []

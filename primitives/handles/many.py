@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import insort
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeVar
@@ -12,7 +13,7 @@ from typing import Any, Final, TypeVar
 import anyio
 import anyio.lowlevel
 
-from quorate.primitives.errors import Unavailable
+from quorate.primitives.errors import Deleted, Unavailable
 from quorate.primitives.handles.gathering import check_whole, in_several_queries
 from quorate.primitives.handles.handle import ClientPort, ReadLevel, together
 from quorate.primitives.handles.items import Paged, Turns
@@ -46,6 +47,59 @@ async def encode_all(port: ClientPort, encode: Callable[[Any], T], values: Itera
     return encoded
 
 
+class Source:
+    """Sends the queries of one iteration. All go to the primitive that has answered the first: they raise
+    Deleted if another one has its name, and answer None if none has."""
+
+    __slots__ = ("_read", "port", "ref")
+
+    def __init__(self, port: ClientPort, ref: Reference, read: ReadLevel) -> None:
+        self.port: Final = port
+        self.ref = ref
+        """The handle's reference, and after the first answer one to that primitive alone."""
+        self._read: Final = read
+
+    @property
+    def partitions(self) -> int:
+        """The number of partitions, from 1. Only after the first answer."""
+        return 1 if self.ref.last is None else max(1, self.ref.last.spread)
+
+    async def query(
+        self, op: int, args: list[Any], partition: int | None = None, *, key: bytes | None = None
+    ) -> Answer | None:
+        """Like ``ClientPort.query``."""
+
+        async def ask() -> list[Answer | None]:
+            return [await self.port.query(self.ref, op, args, key=key, partition=partition, read=self._read)]
+
+        answers = await self._from_one(ask)
+        return answers[0] if answers else None
+
+    async def query_all(self, op: int, args: list[Any]) -> list[Answer | None]:
+        """Returns the answer of each partition; none if the primitive does not exist."""
+
+        def ask(at: int) -> Awaitable[Answer | None]:
+            return self.port.query(self.ref, op, args, partition=at, read=self._read)
+
+        return await self._from_one(lambda: everywhere(self.port, self.ref, ask))
+
+    async def _from_one(self, ask: Callable[[], Awaitable[list[Answer | None]]]) -> list[Answer | None]:
+        ref = self.ref
+        if ref.only is not None or self.port.gathering.step is not None:
+            return await ask()
+        # The client may remember a deleted primitive, and other tasks share the reference. So the first
+        # answers count only if it has stayed the same.
+        while ref.primitive is not None or await self.port.partitions(ref) is not None:
+            known = ref.last
+            with suppress(Deleted):
+                answers = await ask()
+                if ref.last == known:
+                    if known is not None and any(answers):
+                        self.ref = ref.fixed(known)
+                    return answers
+        return []
+
+
 class Walk(Paged[T]):
     """Iterates over the rows of all partitions, page by page, with the query ``op`` and its arguments
     ``[after, rows, values]``. ``made`` turns a row's key and content into an item. ``after`` is the start in
@@ -60,9 +114,7 @@ class Walk(Paged[T]):
         "_made",
         "_op",
         "_partitions",
-        "_port",
-        "_read",
-        "_ref",
+        "_source",
         "_values",
     )
 
@@ -80,12 +132,10 @@ class Walk(Paged[T]):
         given: tuple[Any, ...] = (),
     ) -> None:
         super().__init__()
-        self._port: Final = port
-        self._ref: Final = ref
+        self._source: Final = Source(port, ref, read)
         self._op: Final = op
         self._made: Final = made
         self._values: Final = values
-        self._read: Final = read
         self._partitions: deque[int] | None = None
         """The partitions not read to their end yet, the current one first; None before the first step."""
         self._after = after
@@ -100,18 +150,16 @@ class Walk(Paged[T]):
         return self._made(*row)
 
     async def _turn(self) -> None:
-        if self._left == 0:
-            raise StopAsyncIteration
-        partitions = self._partitions
-        if partitions is None:
-            number = await self._port.partitions(self._ref)
-            partitions = self._partitions = deque(range(0 if number is None else max(1, number)))
-        if not partitions:
+        partitions, source = self._partitions, self._source
+        if self._left == 0 or (partitions is not None and not partitions):
             raise StopAsyncIteration
         rows_max = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
         args = [*self._given, self._after, rows_max, self._values]
-        numbers = list(islice(partitions, PARTITIONS_AT_ONCE if self._are_small else 1))
-        for answer in await together([partial(self._ask, number, args) for number in numbers]):
+        numbers = islice(partitions or [0], PARTITIONS_AT_ONCE if self._are_small else 1)
+        answers = await together([partial(source.query, self._op, args, number) for number in numbers])
+        if partitions is None:
+            partitions = self._partitions = deque(range(1 if answers[0] is None else source.partitions))
+        for answer in answers:
             rows, more = ([], False) if answer is None else decode_page(answer.result)
             self._rows.extend(rows if self._left is None else rows[: self._left - len(self._rows)])
             self._are_small = not more and not self._after
@@ -120,9 +168,6 @@ class Walk(Paged[T]):
                 return  # The following partitions are read again in their turn.
             self._after = b""
             partitions.popleft()
-
-    async def _ask(self, partition: int, args: list[Any]) -> Answer | None:
-        return await self._port.query(self._ref, self._op, args, partition=partition, read=self._read)
 
 
 class Merge(AsyncIterator[T]):
@@ -133,18 +178,7 @@ class Merge(AsyncIterator[T]):
     :class:`Walk`.
     """
 
-    __slots__ = (
-        "_descending",
-        "_heads",
-        "_left",
-        "_made",
-        "_op",
-        "_pages",
-        "_port",
-        "_read",
-        "_ref",
-        "_turning",
-    )
+    __slots__ = ("_descending", "_heads", "_left", "_made", "_op", "_pages", "_source", "_turning")
 
     def __init__(
         self,
@@ -157,12 +191,10 @@ class Merge(AsyncIterator[T]):
         read: ReadLevel,
         most: int | None = None,
     ) -> None:
-        self._port: Final = port
-        self._ref: Final = ref
+        self._source: Final = Source(port, ref, read)
         self._op: Final = op
         self._made: Final = made
         self._descending: Final = descending
-        self._read: Final = read
         self._pages: dict[int, tuple[deque[tuple[bytes, bytes]], bool]] | None = None
         """By partition: the rows read and not yet returned, and whether more follow them. None before the
         first step."""
@@ -200,23 +232,23 @@ class Merge(AsyncIterator[T]):
     async def _turn(self) -> None:
         """Reads the first pages, or the one after the last row of a partition. Changes nothing before, so
         that a call that fails can be repeated."""
+        rows_max = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
         if self._pages is None:
-            pages = await everywhere(self._port, self._ref, lambda partition: self._page(partition, b""))
-            self._pages = dict(enumerate(pages))
+            answers = await self._source.query_all(self._op, [b"", rows_max, self._descending])
+            self._pages = dict(enumerate(map(_page, answers)))
             self._heads.extend(sorted((rows[0][0], at) for at, (rows, _) in self._pages.items() if rows))
             return
         key, partition = self._heads[-1 if self._descending else 0]
         rows, _ = self._pages[partition]
-        following, more = await self._page(partition, key)
+        answer = await self._source.query(self._op, [key, rows_max, self._descending], partition)
+        following, more = _page(answer)
         rows.extend(following)
         self._pages[partition] = (rows, more)
 
-    async def _page(self, partition: int, after: bytes) -> tuple[deque[tuple[bytes, bytes]], bool]:
-        rows_max = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
-        args = [after, rows_max, self._descending]
-        answer = await self._port.query(self._ref, self._op, args, partition=partition, read=self._read)
-        rows, more = ([], False) if answer is None else decode_page(answer.result)
-        return deque(rows), more
+
+def _page(answer: Answer | None) -> tuple[deque[tuple[bytes, bytes]], bool]:
+    rows, more = ([], False) if answer is None else decode_page(answer.result)
+    return deque(rows), more
 
 
 def several(given: Iterable[T], call: str, noun: str) -> Iterable[T]:
@@ -261,13 +293,43 @@ async def partition_of(port: ClientPort, ref: Reference, key: bytes) -> int:
     return spread[0][0]
 
 
+async def until_current(ref: Reference, work: Callable[[], Awaitable[T]]) -> T:
+    """Returns the result of ``work``, which chooses partitions. Repeats it if it has chosen them for a
+    deleted primitive, and the name's next one has others."""
+    while ref.only is None:
+        with suppress(Deleted):
+            return await work()
+    return await work()
+
+
 async def everywhere(port: ClientPort, ref: Reference, call: Callable[[int], Awaitable[T]]) -> list[T]:
     """Calls ``call`` for all partitions concurrently and returns the results; none if the primitive does not
     exist."""
-    partitions = await port.partitions(ref)
-    if partitions is None:
-        return []
-    return await together([partial(call, number) for number in range(max(1, partitions))])
+
+    async def work() -> list[T]:
+        partitions = await port.partitions(ref)
+        if partitions is None:
+            return []
+        return await together([partial(call, number) for number in range(max(1, partitions))])
+
+    return await until_current(ref, work)
+
+
+async def by_partition(
+    port: ClientPort,
+    ref: Reference,
+    keys: Sequence[bytes],
+    call: Callable[[int, list[int]], Awaitable[T]],
+    *,
+    create: bool = False,
+) -> list[T]:
+    """Like :func:`everywhere`, for the partitions that hold ``keys``, each with the indexes of its keys."""
+
+    async def work() -> list[T]:
+        spread = await port.spread(ref, keys, create=create) if keys else None
+        return await together([partial(call, *part) for part in spread or ()])
+
+    return await until_current(ref, work)
 
 
 async def query_all(port: ClientPort, ref: Reference, op: int, read: ReadLevel) -> list[bytes]:
@@ -298,8 +360,7 @@ async def fetch_many(
                 contents[at] = content
             start += len(series)
 
-    spread = await port.spread(ref, keys) if keys else None
-    await together([partial(fetch, *part) for part in spread or ()])
+    await by_partition(port, ref, keys, fetch)
     return contents
 
 
@@ -315,9 +376,9 @@ async def send_many(
     """Executes the command ``op`` with ``[first, key, length, ...]`` and the values as body, as often as
     needed: one command after the other in a partition, all partitions concurrently. With ``first`` None, the
     arguments begin with a key. Returns the answers."""
-    answers: list[Answer] = []
 
-    async def send(partition: int, positions: list[int]) -> None:
+    async def send(partition: int, positions: list[int]) -> list[Answer]:
+        answers: list[Answer] = []
         start = 0
         while start < len(positions):
             page = positions[start : start + PUT_MANY_MAX]
@@ -330,7 +391,6 @@ async def send_many(
             body = b"".join(values[at] for at in page)
             answers.append(await port.command(ref, op, args, body, partition=partition))
             start += len(page)
+        return answers
 
-    spread = await port.spread(ref, keys, create=True) if keys else None
-    await together([partial(send, *part) for part in spread or ()])
-    return answers
+    return [answer for part in await by_partition(port, ref, keys, send, create=True) for answer in part]

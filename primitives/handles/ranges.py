@@ -14,9 +14,9 @@ from operator import itemgetter
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, together
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
 from quorate.primitives.handles.items import Paged, Turns
-from quorate.primitives.handles.many import everywhere, partition_of
+from quorate.primitives.handles.many import Source, everywhere, partition_of, until_current
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
@@ -127,14 +127,12 @@ class Ranges(AsyncIterator[Page[T]]):
 
     __slots__ = (
         "_bounds",
+        "_has_begun",
         "_left",
         "_made",
-        "_port",
-        "_position",
-        "_read",
-        "_ref",
         "_reverse",
         "_revision",
+        "_source",
         "_turning",
         "_values",
     )
@@ -156,17 +154,15 @@ class Ranges(AsyncIterator[Page[T]]):
             raise TypeError(f"limit is an int, not {type(limit).__name__}")
         if limit is not None and limit < 0:
             raise ValueError(f"limit is a number from 0, not {limit}")
-        self._port: Final = port
-        self._ref: Final = ref
+        self._source: Final = Source(port, ref, read)
         self._made: Final = made
         self._values: Final = values
         self._reverse: Final = reverse
-        self._read: Final = read
         self._left = limit
         self._bounds: Bounds | None = bounds
         """The rest of the range; None when all is read."""
         self._revision = revision
-        self._position: Position | None = None
+        self._has_begun = False
         self._turning: Final = Turns()
 
     async def __anext__(self) -> Page[T]:
@@ -181,11 +177,9 @@ class Ranges(AsyncIterator[Page[T]]):
         bounds = self._bounds
         if bounds is None or self._left == 0:
             raise StopAsyncIteration
-        partitions = await self._port.partitions(self._ref)
-        if partitions is None and self._position is None:
-            refuse_revision_of_missing(self._ref, self._revision)
-            raise StopAsyncIteration
-        count = max(1, partitions or 0)
+        source = self._source
+        # A count that is out of date only changes the size of the page.
+        count = source.partitions if self._has_begun else await source.port.partitions(source.ref) or 1
         wanted = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
         # Each partition holds about the same share of the page. A few more rows save another page.
         share = wanted // count
@@ -193,12 +187,15 @@ class Ranges(AsyncIterator[Page[T]]):
         args = [bounds.start, bounds.end, rows_max, self._values, self._reverse]
         if self._revision is not None:
             args.append(self._revision)
-        try:
-            answers = await together([partial(self._ask, number, args) for number in range(count)])
-        except Deleted:
-            if self._position is not None or await self._port.partitions(self._ref) is not None:
-                raise
-            return await self._next()  # It was gone before this read, and the client had not heard of that.
+        asked = await source.query_all(QueryOp.RANGE, args)
+        answers = [answer for answer in asked if answer is not None]
+        now = await source.port.position(source.ref) if asked and all(asked) else None
+        if now is None:
+            if self._has_begun:
+                raise Deleted(f"{shown_name(source.ref.name)} was deleted while a range of it was read")
+            refuse_revision_of_missing(source.ref, self._revision)
+            raise StopAsyncIteration
+        self._has_begun = True
         if self._revision == 0:
             self._revision = answers[0].revision
         rows, self._bounds = _merged(answers, bounds, wanted, reverse=self._reverse)
@@ -206,25 +203,9 @@ class Ranges(AsyncIterator[Page[T]]):
             rows.pop()  # It only says where the next page begins.
         if self._left is not None:
             self._left -= len(rows)
-        self._position = await self._reached(answers)
-        return Page(tuple([self._made(*row) for row in rows]), self._position)
-
-    async def _ask(self, partition: int, args: list[Any]) -> Answer:
-        answer = await self._port.query(self._ref, QueryOp.RANGE, args, partition=partition, read=self._read)
-        if answer is None:
-            raise self._deleted()
-        return answer
-
-    async def _reached(self, answers: list[Answer]) -> Position:
-        """The position of these answers, one for each partition."""
-        last, now = self._position, await self._port.position(self._ref)
-        if now is None or now.partitions != len(answers) or (last and last.primitive != now.primitive):
-            raise self._deleted()
         revisions = [answer.revision for answer in answers] if self._revision is None else [self._revision]
-        return Position.at(now.cluster, now.primitive, revisions)
-
-    def _deleted(self) -> Deleted:
-        return Deleted(f"{shown_name(self._ref.name)} was deleted while a range of it was read")
+        position = Position.at(now.cluster, now.primitive, revisions)
+        return Page(tuple([self._made(*row) for row in rows]), position)
 
 
 def _merged(
@@ -291,6 +272,10 @@ async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None
     With several partitions, the entry is the end of its partition, and lies before the ends of all others, as
     they were read. If others have removed it meanwhile and no other such entry is left, this reads again.
     """
+    return await until_current(ref, partial(_pop_end, port, ref, last=last))
+
+
+async def _pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None:
     while True:
         partitions = await port.partitions(ref)
         if partitions is None:
@@ -327,19 +312,23 @@ async def append(
     data = _encoded_prefix(prefix)
     if len(data) > PREFIX_BYTES_MAX + 1:
         raise TooLarge(f"a prefix of {len(data) - 1} bytes; at most {PREFIX_BYTES_MAX} are allowed")
-    chooser = await partition_of(port, ref, data)
-    is_pinned = not await port.partitions(ref)
-    while True:
-        number, partition = 0, chooser
-        if not is_pinned:
-            chosen = await port.command(ref, Op.NUMBER, [], partition=chooser)
-            number = int(U64.unpack(chosen.result)[0])
-            partition = await partition_of(port, ref, numbered(data, number))
-        answer = await port.command(
-            ref, Op.APPEND, [data, number, *more], body, partition=partition, deferred=deferred
-        )
-        if answer.code == Code.OK:
-            return answer.result
+
+    async def work() -> bytes:
+        chooser = await partition_of(port, ref, data)
+        is_pinned = not await port.partitions(ref)
+        while True:
+            number, partition = 0, chooser
+            if not is_pinned:
+                chosen = await port.command(ref, Op.NUMBER, [], partition=chooser)
+                number = int(U64.unpack(chosen.result)[0])
+                partition = await partition_of(port, ref, numbered(data, number))
+            answer = await port.command(
+                ref, Op.APPEND, [data, number, *more], body, partition=partition, deferred=deferred
+            )
+            if answer.code == Code.OK:
+                return answer.result
+
+    return await until_current(ref, work)
 
 
 publish(Page)

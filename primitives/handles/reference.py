@@ -24,7 +24,18 @@ class Reference:
     it resolves the name.
     """
 
-    __slots__ = ("config", "last", "name", "namespace", "partitions", "primitive", "slots", "spread", "type")
+    __slots__ = (
+        "config",
+        "last",
+        "name",
+        "namespace",
+        "only",
+        "partitions",
+        "primitive",
+        "slots",
+        "spread",
+        "type",
+    )
 
     def __init__(
         self, namespace: str, name: str, type: int, partitions: int | None, config: bytes | None
@@ -43,3 +54,18 @@ class Reference:
         still belong to it."""
         self.slots: list[SlotId | None] = []
         """The slots of its partitions; None for those not needed yet."""
+        self.only: PrimitiveId | None = None
+        """If set, calls reach no other primitive: they create none, and raise Deleted if another one has the
+        name."""
+
+    def fixed(self, found: Resolved) -> Reference:
+        """Returns a reference to this one primitive of the name."""
+        ref = Reference(self.namespace, self.name, self.type, self.partitions, None)
+        ref.only = found.primitive
+        ref.resolve(found)
+        return ref
+
+    def resolve(self, found: Resolved) -> None:
+        """Records which primitive has the name."""
+        self.primitive, self.spread, self.last = found.primitive, found.spread, found
+        self.slots = [None] * found.spread

@@ -30,6 +30,7 @@ from typing import Final
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.replicated.machine import Context, View
 from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.operations import ENTRY_HEADER
 from quorate.primitives.wire.records import U64
 
 META: Final = 0
@@ -50,8 +51,7 @@ SLICE_BOUND: Final = 50
 BOUND_BIT: Final = 1 << 63
 """Marks the number of a session in the place of an expiry."""
 
-HEADER: Final = struct.Struct(">QQQ")
-"""In answers, before the value: its revision, the created revision, and the expiry or session."""
+HEADER: Final = ENTRY_HEADER
 _META: Final = struct.Struct(">QQB")
 """The incarnation, its number of entries, and whether a timer to remove older ones is armed."""
 _NEW_META: Final = _META.pack(0, 0, 0)

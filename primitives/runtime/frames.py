@@ -57,6 +57,14 @@ def current_task() -> Any:
     return sys.modules["asyncio"].current_task() if trio is None else trio.lowlevel.current_task()
 
 
+def has_returned(task: Any) -> bool:
+    """Whether it is a task of asyncio that has ended without an error. Others do not tell how they ended."""
+    asyncio = sys.modules.get("asyncio")
+    if asyncio is None or not asyncio.isfuture(task) or not task.done() or task.cancelled():
+        return False
+    return task._exception is None  # After exception(), asyncio would not log an error that no task awaits.
+
+
 def in_wait_for(task: Any) -> object:
     """Returns the task that waits for ``task`` in ``asyncio.wait_for`` of Python 3.11, or None."""
     asyncio = sys.modules["asyncio"]

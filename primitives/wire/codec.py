@@ -127,7 +127,7 @@ _EXACT: Final[tuple[tuple[Any, Any], ...]] = (
 """How to get the content of a subclass's instance. ``str()`` would give the name of an enum's member."""
 _CONTAINERS: Final[Any] = (list, dict)
 """Its type is Any, so that compiled code calls the methods of subclasses."""
-_TYPE_ADVICE: Final = ", or open the handle with type="
+TYPE_ADVICE: Final = ", or open the handle with type="
 _VALUE_LEVELS_MAX: Final = VALUE_DEPTH_MAX + 3
 """The depth limit for cbor2, which also counts tags and scalars."""
 _LONG_FLOAT: Final = b"\xfb"
@@ -329,7 +329,7 @@ def encode_given(value: Value) -> bytes:
         return encode_value(value)
     except TypeError:
         pass
-    return encode_value(as_builtins(value, (), _TYPE_ADVICE))
+    return encode_value(as_builtins(value, (), TYPE_ADVICE))
 
 
 def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -> Value:
@@ -454,7 +454,25 @@ def decode_foreign(data: bytes) -> Value:
         raise ValueError("it is missing; send it as CBOR")
     if _BYTES_TYPE <= data[0] >> 5 <= _TEXT_TYPE and data[0] & 31 != 31:
         return decode_value(data)
-    return _decode(data, _VALUE_TAGS, _VALUE_LEVELS_MAX, True)
+    try:
+        return _decode(data, _VALUE_TAGS, _VALUE_LEVELS_MAX, True)
+    except ValueError as error:
+        raise ValueError(_for_other_languages(str(error))) from error
+
+
+def _for_other_languages(text: str) -> str:
+    """Says what cbor2's message means for a program that never sees its CBOR."""
+    if "nesting depth" in text:
+        return f"the value is nested deeper than {VALUE_DEPTH_MAX} levels"
+    found = re.search(r"tag (\d+)", text)
+    if found is None:
+        return text
+    tag = int(found[1])
+    if tag == 0:
+        return "a time needs a year from 1 to 9999 and a zone, as in RFC 3339: store others as numbers"
+    if tag in (2, 3):
+        return "an integer is beyond 64 bits, or is encoded as a big integer: store it as text"
+    return f"CBOR's tag {tag} cannot be stored: convert that part to a number, text, bytes, list or map"
 
 
 def read_value(data: bytes) -> Value:

@@ -7,6 +7,7 @@ the description, so what a released description permits must not change, except 
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
@@ -25,6 +26,8 @@ from quorate.primitives.wire.together import check_full_name
 
 SHOWN_CHARS_MAX: Final = 60
 """The part of a wrong argument that a message shows."""
+ENTRY_HEADER: Final = struct.Struct(">QQQ")
+"""In answers, before an entry's value: its revision, the created revision, and the expiry or session."""
 
 
 class Refused(Exception):
@@ -263,8 +266,9 @@ class Space:
     FREES: Final = 1
     """It removes something, or nothing is left of it. Permitted while there is no space."""
     NEEDED: Final = 2
-    """Programs need it to go on, such as a consumer that saves its position. It may store a little, which
-    does not add up when it is repeated. Permitted while there is no space."""
+    """Programs need it to go on. It may store a little, which does not add up when it is repeated, or ends
+    with its session. Permitted while there is no space. One that can add a row under a name of the caller's
+    choice must declare ``replaces``, and is then permitted only for a row that exists."""
     TAKES: Final = 3
     """It may store something new. Refused while there is no space."""
 
@@ -377,7 +381,11 @@ class Operation:
     def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
         """Whether a command with these arguments and this body may store something new; without any: whether
         one can."""
-        return self.space == Space.TAKES or self.space == Space.UNSAID
+        return self.space == Space.TAKES or self.space == Space.UNSAID or self.replaces != 0
+
+    def head_bytes(self, args: list[Any]) -> int:
+        """The bytes before the value in the result of the query ``replaces``."""
+        return ENTRY_HEADER.size
 
     def may_wait(self, args: list[Any]) -> bool:
         """Whether the reply may be deferred. An argument that is false tells a command not to wait."""

@@ -55,12 +55,14 @@ class Read:
 
 
 class Type:
-    """Types that are no primitives, on the wire and in logs. Never renumber."""
+    """The types that a client's session must know, on the wire and in logs. Never renumber."""
 
     SESSION: Final = 0
     """Operations on the session itself; see :class:`SessionOp`."""
     CATALOG: Final = 1
     SYSTEM: Final = 2
+    ELECTION: Final = 22
+    """The only one of these that is a primitive."""
 
 
 class SessionOp:

@@ -18,3 +18,11 @@ def is_successor(cluster_id: bytes, previous: bytes) -> bool:
         return False
     step = int.from_bytes(cluster_id[FAMILY_BYTES:], "big") - int.from_bytes(previous[FAMILY_BYTES:], "big")
     return 0 < step % (1 << 64) < 1 << 63
+
+
+def after_loss(last: int, of_clock: int, skipped: int) -> int:
+    """The revision with which a successor goes on, if ``last`` is the highest one left.
+
+    That is the clock's: any more would run ahead of it, and the next successor could repeat them. If the
+    clock is behind, it skips at least ``skipped``, and a number that still differs from time to time."""
+    return of_clock if of_clock > last else last + skipped + (of_clock - last) % skipped

@@ -23,7 +23,7 @@ from quorate.raftgroup.nopaxos.state import (
 from quorate.raftgroup.ordering import hear_goal, send
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
-from quorate.raftgroup.types import NOBODY, Index, InvariantViolation, Message, MessageKind
+from quorate.raftgroup.types import NOBODY, Index, Message, MessageKind, lost_entries
 
 _DOUBLINGS_MAX: Final = 3
 
@@ -52,7 +52,7 @@ def acknowledge(s: State) -> None:
 def trust(s: State, match: Index, commit: Index) -> None:
     """Takes the leader's word that this log is the same as its own up to ``match``."""
     if match > s.log.last:
-        raise InvariantViolation(f"replica {s.id} ends in {s.log.last}, but acknowledged {match}")
+        raise lost_entries(s.id, s.log.last, match)
     s.matched = max(s.matched, match)
     s.commit = max(s.commit, min(commit, s.matched))
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Self
 import trio
 
 from quorate.primitives.errors import ClientClosed, QuorateError
-from quorate.primitives.handles.callers import GIVE_UP, would_wait
+from quorate.primitives.handles.callers import CALLER, GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.calls import CLOSED
 from quorate.router.blocking.client_thread import ClientThread
@@ -143,6 +143,8 @@ class Feed:
         self._source: Final = source
         self._is_ahead: Final[bool] = getattr(source, "MAY_WAIT", True)
         """Whether items may wait for a thread."""
+        self.in_work: Final[dict[Any, Any] | None] = getattr(source, "in_work", None)
+        """If the source must know it: the last item of each thread, until that asks again."""
         self._delivery: Final = Delivery()
         """The call that granted the last item, unless items may wait."""
         self._waiting = 0
@@ -172,6 +174,8 @@ class Feed:
 
     async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
         DELIVERY.set(None)
+        if self.in_work is not None:
+            CALLER.set(self)  # It asks for all threads, not for the one that has started it.
         if GIVE_UP.get() is not None:
             GIVE_UP.set(self._idle)
         self._thread.feeds.add(self)

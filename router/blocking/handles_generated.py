@@ -681,7 +681,7 @@ class Map(KeyedHandle[V]):
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read atomically.
+        of one partition is read atomically. In Python, a text means its characters.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
@@ -1055,6 +1055,7 @@ class Set(KeyedHandle):
     ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
+        In Python, a text means its characters, here and in the other calls on several elements.
         """
         return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
 
@@ -1067,7 +1068,8 @@ class Set(KeyedHandle):
     def retain_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-        fails, some elements may have been removed.
+        fails, some elements may have been removed. In Python, a text means its characters: to keep one
+        text, pass a list with it.
         """
         return self._call(timeout, "retain_all", self._copied(elements))
 
@@ -1139,7 +1141,8 @@ class Queue(Handle, Generic[V]):
     def offer_many(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
-        ``offered`` says how many elements were appended before.
+        ``offered`` says how many elements were appended before. In Python, a text means its characters,
+        and a dict its keys.
         """
         return self._call(timeout, "offer_many", self._copied(values))
 
@@ -1360,7 +1363,8 @@ class List(Handle, Generic[V]):
 
     def extend(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect.
+        the call fails, the first commands may have taken effect. In Python, a text means its
+        characters.
         """
         return self._call(timeout, "extend", self._copied(values))
 
@@ -1513,7 +1517,8 @@ class WorkQueue(Handle, Generic[V]):
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
-        block for each in a task group to work on several at once.
+        block for each in a task group to work on several at once. A task that is lost, removed or past
+        its timeout counts only while its block runs.
 
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
@@ -2115,7 +2120,8 @@ class Group(Handle, Generic[V, M, R]):
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
         once.
 
-        A cancelled call leaves no member behind, which may take up to a second.
+        A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk,
+        only a lost member can join, with metadata that is no larger.
         """
         return self._obtain(timeout, "join", id, metadata, grace=grace)
 
@@ -2716,6 +2722,9 @@ class Log(Handle, Generic[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
+        In Python, threads or threads may share the iterator, and the saved position stays before each entry
+        until the one that got it asks again.
+
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
@@ -2723,7 +2732,7 @@ class Log(Handle, Generic[V]):
 
     def save(self, consumer: str, next: int, *, back: bool = False, timeout: float | None = None) -> None:
         """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-        ``back`` is true: then the consumer gets entries again.
+        ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this.
         """
         return self._call(timeout, "save", consumer, next, back=back)
 
@@ -3247,8 +3256,8 @@ class Etcd(Handle):
     Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
-    a restore from a backup, and if the key space is deleted and created again, the revisions continue at
-    least 1,000,000,000 higher.
+    a restore from a backup, and if the key space is deleted and created again, the revisions skip far
+    ahead.
 
     Programs that need no compatibility with etcd are better served by :class:`Kv`. Every call waits
     for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect

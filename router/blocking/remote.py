@@ -524,6 +524,9 @@ class Items(Remote, Iterator[T]):
         while not self._is_closed:
             feed = self._begin()
             try:
+                if feed.in_work is not None:
+                    caller = threading.current_thread()
+                    feed.in_work.pop(caller, None)
                 end = feed.end  # Before the items: the last one may come in between.
                 number, taken = feed.first()
                 if taken is not None:
@@ -532,6 +535,8 @@ class Items(Remote, Iterator[T]):
                     if feed.next == number:  # Otherwise another thread was quicker.
                         # From here on, no function is called until the caller has the item: a handler of
                         # signals could raise there, and the item would be lost.
+                        if feed.in_work is not None:
+                            feed.in_work[caller] = item
                         feed.next = number + 1
                         self._position = position
                         return found
@@ -552,9 +557,10 @@ class Items(Remote, Iterator[T]):
         items = self._original
         if items is None:
             return self.__next__()
+        caller = threading.current_thread()
 
         async def take() -> T | None:
-            taken = await items._take(call.claim)
+            taken = await items._take(call.claim, caller)
             if not taken:
                 call.error = StopIteration()  # A coroutine cannot raise it.
             return taken[0] if taken else None
@@ -576,9 +582,10 @@ class Items(Remote, Iterator[T]):
             for item in self:
                 callback(item)
             return None
+        caller = threading.current_thread()
 
         async def follow() -> None:
-            while taken := await items._take(call.is_wanted):
+            while taken := await items._take(call.is_wanted, caller):
                 callback(taken[0])
 
         self._find()
@@ -586,12 +593,14 @@ class Items(Remote, Iterator[T]):
         future: None = self._run(call)
         return future
 
-    async def _take(self, is_wanted: Callable[[], bool]) -> list[T]:
+    async def _take(self, is_wanted: Callable[[], bool], caller: threading.Thread) -> list[T]:
         """Like :meth:`__next__`, on the client's thread. Returns the item in a list, which is empty at the
         end, and if ``is_wanted`` says no when the item is there."""
         while self._feed is None:
             await self._start()
         feed = self._feed
+        if feed.in_work is not None:
+            feed.in_work.pop(caller, None)
         try:
             while not self._is_closed:
                 number, taken = feed.first()
@@ -604,6 +613,8 @@ class Items(Remote, Iterator[T]):
                 elif feed.next == number:  # Otherwise another thread was quicker.
                     feed.next = number + 1
                     item, self._position = taken
+                    if feed.in_work is not None:
+                        feed.in_work[caller] = item
                     return [self._adopt(item) if isinstance(item, holding.Held) else item]
         except BaseException:
             feed.interrupted()

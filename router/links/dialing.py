@@ -41,22 +41,28 @@ _BYTES_ACKED_AT: Final = 120
 """Where ``struct tcp_info`` of Linux has ``tcpi_bytes_acked``."""
 
 _DARWIN: Final = sys.platform == "darwin"
-_WANTED: Final = (
-    # For unacknowledged data. Python has no name for the macOS option, which counts seconds.
-    ("IPPROTO_TCP", 0x80 if _DARWIN else "TCP_USER_TIMEOUT", SILENCE_S if _DARWIN else SILENCE_S * 1000),
-    ("IPPROTO_TCP", "TCP_MAXRT", SILENCE_S),  # the same on Windows
-    # For idle connections: the system probes the other host.
-    ("IPPROTO_TCP", "TCP_KEEPALIVE" if _DARWIN else "TCP_KEEPIDLE", _IDLE_S),
-    ("IPPROTO_TCP", "TCP_KEEPINTVL", (SILENCE_S - _IDLE_S) // _PROBES),
-    ("IPPROTO_TCP", "TCP_KEEPCNT", _PROBES),
-    ("SOL_SOCKET", "SO_KEEPALIVE", 1),
-)
-_OPTIONS: Final[list[tuple[int, int, int]]] = [
-    (getattr(socket, level), getattr(socket, option) if isinstance(option, str) else option, value)
-    for level, option, value in _WANTED
-    if not isinstance(option, str) or hasattr(socket, option)
-]
-"""The options that this system has, by their numbers."""
+
+
+def _options(silence_s: int) -> list[tuple[int, int, int]]:
+    """The options that this system has, by their numbers."""
+    wanted = (
+        # For unacknowledged data. Python has no name for the macOS option, which counts seconds.
+        ("IPPROTO_TCP", 0x80 if _DARWIN else "TCP_USER_TIMEOUT", silence_s if _DARWIN else silence_s * 1000),
+        ("IPPROTO_TCP", "TCP_MAXRT", silence_s),  # the same on Windows
+        # For idle connections: the system probes the other host.
+        ("IPPROTO_TCP", "TCP_KEEPALIVE" if _DARWIN else "TCP_KEEPIDLE", _IDLE_S),
+        ("IPPROTO_TCP", "TCP_KEEPINTVL", (silence_s - _IDLE_S) // _PROBES),
+        ("IPPROTO_TCP", "TCP_KEEPCNT", _PROBES),
+        ("SOL_SOCKET", "SO_KEEPALIVE", 1),
+    )
+    return [
+        (getattr(socket, level), getattr(socket, option) if isinstance(option, str) else option, value)
+        for level, option, value in wanted
+        if not isinstance(option, str) or hasattr(socket, option)
+    ]
+
+
+_OPTIONS: Final = _options(SILENCE_S)
 
 
 class HasSocketOptions(Protocol):
@@ -66,11 +72,11 @@ class HasSocketOptions(Protocol):
         """Sets a socket option. Raises ``OSError``."""
 
 
-def limit_silence(stream: HasSocketOptions) -> None:
-    """Asks the system to end the connection ``SILENCE_S`` after the other host vanished. Without this,
+def limit_silence(stream: HasSocketOptions, silence_s: int = SILENCE_S) -> None:
+    """Asks the system to end the connection ``silence_s`` after the other host vanished. Without this,
     unacknowledged data keeps a connection for 15 minutes, and an idle one stays open forever. Both ends of
     every connection need it."""
-    for level, option, value in _OPTIONS:
+    for level, option, value in _OPTIONS if silence_s == SILENCE_S else _options(silence_s):
         try:
             stream.setsockopt(level, option, value)
         except OSError:  # A socket pair has not every option, and a simulated stream has none.

@@ -36,8 +36,6 @@ RECORD_OVERHEAD_BYTES: Final = COMMAND_HEADER.size + 16
 """The size of a request without its arguments and body, approximately."""
 NO_ARGUMENTS: Final = b"\x80"
 """The encoded envelope of a call without arguments."""
-_ELECTION: Final = 22
-"""The type's number. Its module is imported only by programs that use it."""
 _DEAD_MIN: Final = 32
 """A queue keeps at least this many cancelled calls before it drops them."""
 
@@ -122,6 +120,7 @@ class Call:
         "serial",
         "size",
         "slot",
+        "spread",
         "token",
         "trace",
         "type",
@@ -164,6 +163,8 @@ class Call:
         self.primitive: PrimitiveId = CATALOG_ID
         self.key: bytes | None = None
         self.partition = 0
+        self.spread = 0
+        """The number of partitions that ``partition`` is one of; 0 for a pinned primitive."""
         self.slot = SlotId(0)
         self.group = -1
         """The group that the call was routed to; negative before that."""
@@ -229,7 +230,7 @@ class Call:
     def is_only_a_wait(self) -> bool:
         """Whether it waits for something that a withdrawal or the session's end takes back. That is
         not so for a deferred command on names, or one that stores its body, except for a candidacy."""
-        return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == _ELECTION)
+        return self.deferred and self.type != Type.CATALOG and (not self.body or self.type == Type.ELECTION)
 
     def unwrap(self) -> Answer | None:
         """Returns a finished call's answer, or raises its error."""

@@ -1,7 +1,8 @@
 """Resolves names: looks each one up, or creates its primitive, in the catalog of the name's slot.
 
 Calls on an unresolved name wait here and continue in the order they were made. That a name does not exist is
-never cached: the answer counts only for calls that were made before the question was sent.
+never cached: the answer counts only for calls that were made before the question was sent. The same holds
+for an answer that refuses a call, since another client may have deleted the primitive.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from quorate.primitives.errors import (
     BadPosition,
     Code,
     ConfigMismatch,
+    Deleted,
     ProtocolError,
     SessionLost,
     TypeMismatch,
@@ -41,7 +43,18 @@ _NOT_HELD: Final = _RESOLVED._replace(code=Code.CONDITION)
 class NameEntry:
     """A name, and the calls that wait for its resolution."""
 
-    __slots__ = ("absent_up_to", "ahead", "differs", "found", "key", "previous", "request", "slot", "waiting")
+    __slots__ = (
+        "absent_up_to",
+        "ahead",
+        "differs",
+        "found",
+        "found_up_to",
+        "key",
+        "previous",
+        "request",
+        "slot",
+        "waiting",
+    )
 
     def __init__(self, key: tuple[str, str], slot: SlotId) -> None:
         self.key: Final = key
@@ -54,9 +67,11 @@ class NameEntry:
         """The call to the catalog that is under way."""
         self.absent_up_to = 0
         """For calls up to this order, the catalog has answered that the name does not exist."""
+        self.found_up_to = 0
+        """For calls up to this order, ``found`` is the catalog's present answer."""
         self.differs = False
-        """Whether the catalog has just refused a call's configuration. Then the name is looked up, so that
-        the error can name both."""
+        """Whether a call does not fit the name's primitive. Then the name is looked up, so that the error is
+        current and can name both configurations."""
         self.previous: Resolved | None = None
         """The name's deleted primitive, if calls waited for it. They create the name with its settings."""
 
@@ -89,6 +104,8 @@ class NameResolver:
         last = ref.last
         if call.carry_on and last is not None and not call.resolutions:  # It releases a grant of that one.
             return self._set_slot(call, ref, last.primitive, last.spread)
+        if ref.only is not None:
+            call.create = False
         entry = self._entry(ref, shard_map)
         self._order = call.order = self._order + 1
         entry.waiting.push(call)
@@ -154,6 +171,7 @@ class NameResolver:
         elif answer is not None and answer.code == Code.OK:
             try:
                 entry.found, entry.previous = decode_found(answer.result), None
+                entry.found_up_to = call.order
                 self.found.append(entry.key)
             except struct.error as damage:
                 self._refuse(entry, call, ProtocolError(f"the catalog's answer cannot be decoded: {damage}"))
@@ -224,9 +242,17 @@ class NameResolver:
         if self.held and entry.key in self.held:
             return ready
         while entry.request is None and (call := waiting.first()) is not None:
-            if entry.found is not None and not (call.create and entry.found.deleting):
-                waiting.pop()
-                ready += self._resolve(entry, entry.found, call)
+            found, ref = entry.found, call.ref
+            if found is not None and ref is not None and not (call.create and found.deleting):
+                refusal = _refusal(ref, found)
+                if refusal is None:
+                    waiting.pop()
+                    ready += self._resolve(entry, found, call, ref)
+                elif call.order <= entry.found_up_to:
+                    waiting.pop()
+                    self._context.finish(call, None, refusal)
+                else:
+                    entry.found, entry.differs = None, True
             elif call.order <= entry.absent_up_to and not call.create:
                 waiting.pop()
                 self._absent(call)
@@ -249,39 +275,32 @@ class NameResolver:
             question.deferred = True  # It waits while the name is being deleted.
         else:
             question = Call(CallKind.QUERY, Type.CATALOG, CatalogOp.LOOKUP, pack(list(entry.key)), b"")
-            question.order = self._order
+        question.order = self._order
         entry.differs = False
         question.slot = entry.slot
         question.entry = entry
         return question
 
-    def _resolve(self, entry: NameEntry, found: Found, call: Call) -> list[Call]:
-        ref = call.ref
-        if ref is None:
-            return []
-        if found.type != ref.type:
-            kinds = [names().get(type) or f"primitive of type {type}" for type in (found.type, ref.type)]
-            self._context.finish(call, None, TypeMismatch(mismatch_text(ref.name, *kinds)))
-            return []
+    def _resolve(self, entry: NameEntry, found: Found, call: Call, ref: Reference) -> list[Call]:
         if found.deleting and call.resolutions and call.primitive.revision == found.revision:
             self._absent(call)  # The partition is deleted already, the name not yet.
             return []
-        asked = PARTITIONS_DEFAULT if ref.partitions is None else ref.partitions
-        if ref.config is not None and not _fits(ref, found, asked):
-            self._context.finish(call, None, _config_mismatch(ref, found, asked))
-            return []
-        ref.primitive = PrimitiveId(entry.slot, found.revision)
-        ref.spread = found.partitions
-        ref.last = Resolved(ref.primitive, found.partitions, found.config)
-        ref.slots = [None] * found.partitions
-        return self._set_slot(call, ref, ref.primitive, ref.spread)
+        primitive = PrimitiveId(entry.slot, found.revision)
+        ref.resolve(Resolved(primitive, found.partitions, found.config))
+        return self._set_slot(call, ref, primitive, found.partitions)
 
     def _set_slot(self, call: Call, ref: Reference, primitive: PrimitiveId, spread: int) -> list[Call]:
         shard_map = self._context.shard_map
         if call.kind == CallKind.RESOLVE or shard_map is None:
             self._context.finish(call, _RESOLVED)
             return []
+        if call.resolutions and call.key is None and max(1, spread) != max(1, call.spread):
+            # The caller has chosen the partition, which now holds other keys.
+            text = f"{shown_name(ref.name)} was deleted, and now exists {_shape(spread)}; repeat the call"
+            self._context.finish(call, None, Deleted(text))
+            return []
         call.primitive = primitive
+        call.spread = spread
         if not spread:
             call.slot = primitive.slot
             call.partition = 0
@@ -303,6 +322,9 @@ class NameResolver:
     def _set_min_revision(self, call: Call, cluster_id: bytes, partitions: int) -> list[Call]:
         wanted = call.replica_read
         if wanted is not None and wanted.position is not None:
+            named = wanted.position.primitive
+            if not call.resolutions and named.slot == call.primitive.slot and named > call.primitive:
+                return self.resolve_again(call)  # The name may have gone to that primitive.
             try:
                 wanted.position.check(cluster_id, call.primitive, partitions)
             except BadPosition as error:
@@ -314,6 +336,21 @@ class NameResolver:
 
 def _serial(call: Call) -> int:
     return call.serial
+
+
+def _refusal(ref: Reference, found: Found) -> Exception | None:
+    """Returns the error for a call of ``ref`` if it may not use this primitive."""
+    if ref.only is not None and ref.only.revision != found.revision:
+        return Deleted(
+            f"{shown_name(ref.name)} was deleted while it was read, and exists again; read it anew"
+        )
+    if found.type != ref.type:
+        kinds = [names().get(type) or f"primitive of type {type}" for type in (found.type, ref.type)]
+        return TypeMismatch(mismatch_text(ref.name, *kinds))
+    asked = PARTITIONS_DEFAULT if ref.partitions is None else ref.partitions
+    if ref.config is not None and not _fits(ref, found, asked):
+        return _config_mismatch(ref, found, asked)
+    return None
 
 
 def _fits(ref: Reference, found: Found, asked: int) -> bool:
@@ -339,6 +376,7 @@ def _config_mismatch(ref: Reference, found: Found, asked: int) -> ConfigMismatch
     text = f"{shown_name(ref.name)} exists with {had}, not {wanted}; leave {option} out to use it as it is"
     if not found.config:
         text += f", or delete it and give {option} in every program: the first one to use it gave none"
+        text += " (deleting erases its contents)"
     return ConfigMismatch(text)
 
 

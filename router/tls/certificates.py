@@ -69,12 +69,15 @@ class Credentials:
         protocols: Sequence[str] = (),
         check: Callable[[Tls], None] | None = None,
         etcd_accepts_tls_1_2: bool = False,
+        is_of_node: bool = False,
     ) -> None:
         """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
         ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
         ``protocols``: what they may choose to speak, by the names of ALPN. ``check`` may refuse files by
         :class:`CertificateError`, which this raises as well. ``etcd_accepts_tls_1_2``: whether
-        ``accepting_etcd`` does; all others need TLS 1.3."""
+        ``accepting_etcd`` does; all others need TLS 1.3. ``is_of_node``: whether the hosts that it dials must
+        show a node's certificate. Clients accept any server's, since a balancer may end their TLS."""
+        self.is_of_node: Final = is_of_node
         self._check: Final = check
         self.files: Final = files
         self.allows_plaintext: Final = allows_plaintext

@@ -20,6 +20,10 @@ _RECORD_BYTES: Final = 16 * 1024
 shrink."""
 _FIRST_BYTES: Final = frozenset(range(20, 25))
 """With what a TLS record begins. A frame of Quorate begins with 0."""
+_NOT_A_NODE: Final = (
+    "its certificate is not a node's, since it lacks server authentication in its extended key usage; "
+    "create one with `quorate cert node`"
+)
 
 
 class TlsSession:
@@ -69,7 +73,7 @@ class TlsSession:
         self.certificate: Certificate | None = None
         """The other end's, once the handshake is complete; None if it has shown none."""
         self._fault = ""
-        """Why that certificate cannot be read."""
+        """Why that certificate cannot be read, or is not that of a dialled node."""
         self.is_open = False
         """Whether the handshake is complete."""
         self.has_ended = False
@@ -169,3 +173,8 @@ class TlsSession:
             self.certificate = self._credentials.shown(self._tls)
         except ValueError as error:
             self._fault = str(error)
+            return
+        # OpenSSL takes a certificate without an extended key usage for a server's. Here it is a client's.
+        is_node = self.certificate is not None and self.certificate.is_for_servers
+        if self._host is not None and self._credentials.is_of_node and not is_node:
+            self._fault = _NOT_A_NODE

@@ -83,6 +83,8 @@ class MemberChange(TypedDict):
     name: str
     state: str
     without_quorum: NotRequired[list[int]]
+    also_leaving: NotRequired[list[int]]
+    """Other nodes that are being removed."""
 
 
 # --- Groups and sessions: group_admin.py --------------------------------------------------------------------

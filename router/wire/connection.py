@@ -23,6 +23,7 @@ from quorate.router.wire.frames import (
     KIND_NAMES,
     VERSION,
     FrameKind,
+    NoFrame,
     Splitter,
     decode_control,
     encode_control,
@@ -209,7 +210,8 @@ class Connection:
                 after = self._theirs.get(frame[0])
                 if after is None:
                     peer = Role.NODE if self._role is Role.CLIENT else Role.CLIENT
-                    raise ProtocolError(self._refusal(peer, frame[0]))
+                    error = ProtocolError if frame[0] in KIND_NAMES else NoFrame
+                    raise error(self._refusal(peer, frame[0]))
                 if after is not self._state:
                     self.state = after
                 yield frame

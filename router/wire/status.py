@@ -175,7 +175,7 @@ class DatabaseMember(TypedDict):
     - ``standby``: it can take over at once.
     - ``loading``: it is rebuilding its cache from the journal.
     - ``lagging``: it is a standby that is more than 5 s behind.
-    - ``unfit``: it is a standby, but lacks state machines that the active process has.
+    - ``unfit``: it is a standby, but lacks state machines of the active process. Others take over first.
     - ``deposed``: it was active until another process took over, and has not reported since.
     - ``silent``: it has not reported for 5 s, or for ``--takeover`` if that is longer. It stays listed for a
       minute.

@@ -6,7 +6,6 @@ its data anyway. The node asks group 0 to log a user with the token in the file,
 
 from __future__ import annotations
 
-import os
 import time
 from pathlib import Path
 from typing import Final
@@ -21,6 +20,7 @@ from quorate.shards.logs import log
 from quorate.shards.replica.system.access import ADMIN_ROLE, Token
 from quorate.shards.replica.system.records import token_record, user_record
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
+from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write
 
 FILE: Final = "new-administrator"
 USER: Final = "recovery"
@@ -31,12 +31,10 @@ LOOK_S: Final = 1.0
 def leave_token(directory: Path, token: Token) -> None:
     """Leaves a token for the node with this data directory, readable for the node's user only. Raises
     OSError."""
-    owner = directory.stat()
     part = directory / f"{FILE}.part"
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        if os.geteuid() == 0:
-            os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+    with open(open_to_write(part), "wb") as file:
         file.write(pack(list(token)))
+    give_to_owner(directory, lambda name: name == part.name)
     part.replace(directory / FILE)
 
 

@@ -25,6 +25,7 @@ from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, prepare_node, run_node
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
 from quorate.shards.node.servers import serve_standby_http
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import (
     DatabaseConfig,
@@ -42,6 +43,7 @@ from quorate.shards.storage.database.full_disk import FullDisk
 from quorate.shards.storage.database.journal import Incompatible, Record, Refused, finish
 from quorate.shards.storage.database.migration import Migration
 from quorate.shards.storage.database.postgres import PostgresJournal
+from quorate.shards.storage.database.precedence import Precedence
 from quorate.shards.storage.database.roles import Roles, RoleSettings, Stopping, engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.steps import NODE_NAME
@@ -85,12 +87,14 @@ async def run_on_database(
             sizes = StoreSettings(cache_bytes=config.store_cache_bytes, owns_process=config.owns_process)
             cache = opened.enter_context(closing(CacheDirectory(database.cache, sizes)))
         except (DirectoryRefused, StoreFailed) as error:
-            raise (DirectoryInUse if isinstance(error, InUse) else StartError)(str(error)) from error
+            text = with_schema(str(error), database.schema)
+            raise (DirectoryInUse if isinstance(error, InUse) else StartError)(text) from error
         connection = opened.enter_context(closing(DatabaseConnection(database.url, database.takeover_s)))
-        host = _Host(cache)
+        host = _Host(cache, database.schema)
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
+        host.after_report.append(Precedence(roles).check)
         process = DatabaseProcess(roles, lambda: connection.place, database.schema)
         node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
         async with trio.open_nursery() as nursery:
@@ -157,8 +161,9 @@ class _Syncs(SyncRequests):
 class _Host:
     """See :class:`quorate.shards.storage.database.roles.Host`. Only :meth:`run` runs on the event loop."""
 
-    def __init__(self, cache: CacheDirectory) -> None:
+    def __init__(self, cache: CacheDirectory, schema: str) -> None:
         self._cache: Final = cache
+        self._schema: Final = schema
         self._loop: Final = trio.lowlevel.current_trio_token()
         self._start, self._starts = trio.open_memory_channel[_Tenure](math.inf)
         self._tenure: _Tenure | None = None
@@ -226,7 +231,7 @@ class _Host:
                 pass
 
     def changed(self, event: str, is_problem: bool) -> None:
-        (log.warning if is_problem else log.info)(event)
+        (log.warning if is_problem else log.info)(with_schema(event, self._schema))
 
     def looked(self, seen: Record | None) -> None:
         if seen is not None:

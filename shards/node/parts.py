@@ -23,7 +23,7 @@ from quorate.router.links.poller import SystemPoller
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.cluster_news import ClusterNews
-from quorate.shards.frontends.gate.connection_limits import ClientLimits
+from quorate.shards.frontends.gate.connection_limits import ClientLimits, usual_share
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring.measured import CertificateNews
@@ -238,7 +238,7 @@ def _client_limits(config: NodeConfig) -> ClientLimits:
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     available = 1 << 20 if files == resource.RLIM_INFINITY else max(files - DESCRIPTORS_KEPT, files // 4)
     most = config.clients_max or available // (1 + len(config.etcd) + (config.grpc is not None))
-    usual = most - most // 10
+    usual = usual_share(most)
     return ClientLimits(most, config.clients_per_address or usual, config.clients_per_user or usual)
 
 

@@ -139,7 +139,9 @@ class QuotaMeter:
             has = used.get(kind, known.get(kind))
             if has is None or (kind in used and has < limit):
                 continue
-            over[kind] = known[kind] if abs(known.get(kind, -limit) - has) < CHANGE * limit else has
+            # Leaders ignore a record below the quota, which is left from before the quota was raised.
+            recorded = known.get(kind, 0)
+            over[kind] = recorded if recorded >= limit and abs(recorded - has) < CHANGE * limit else has
         for kind in quota:
             if (kind in over) is not (kind in known):
                 event = "quota reached" if kind in over else "a namespace is below its quota again"

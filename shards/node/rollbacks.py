@@ -13,6 +13,7 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.wire.connection import Hello
 from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 
 _STARTING: Final = "the node is still applying what the previous active process has written"
 
@@ -46,7 +47,7 @@ class Rollbacks:
                 text = (
                     f"has seen revision {revision} of group {group}, but the database had only "
                     f"{self._started[group]}: it has lost writes, and may hand out old fencing tokens; stop "
-                    "all processes, and run `quorate recover --database`"
+                    f"all processes, and run {RECOVER_COMMAND}"
                 )
                 self._found(f"the client {hello.name!r} {text}")
                 return f"this client {text}"

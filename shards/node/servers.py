@@ -41,6 +41,7 @@ class Servers:
             self.gateways.append(gateway)
             self.by_endpoint[Endpoint("--etcd", address)] = gateway
             self.measured.etcd[address_text(address)] = gateway.counts  # A gateway reads ``measured``, too.
+            self.measured.etcd_alarms[address_text(address)] = gateway.alarms
         self.grpc_ports: Final = [gateway.port for gateway in self.gateways]
         """The HTTP/2 servers below both APIs. A node that stops lets them finish their calls."""
         if grpc is not None:
@@ -71,6 +72,7 @@ def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
         audit=parts.resources.audit,
         certificates=parts.certificates,
         etcd={},
+        etcd_alarms={},
         grpc=None if grpc is None else grpc.counts,
         database=parts.resources.storage.database,
         siblings=config.siblings,

@@ -16,7 +16,7 @@ from quorate.primitives.host.instances import instance_key
 from quorate.primitives.host.layout import TARGET, after
 from quorate.primitives.registry import machines
 from quorate.primitives.types.kv.machine_leases import LEASES
-from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.types.log.machine import CONSUMERS
 from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 from quorate.router.slots import slot_of_partition
@@ -32,6 +32,16 @@ SLICE_ROWS: Final = 500
 SLICE_BYTES: Final = 256 << 10
 KEPT_S: Final = 600.0
 """The node forgets a count if the leader of group 0 has not asked for it for this long."""
+_WITHOUT_EVENTS: Final[Mapping[str, tuple[int, ...]]] = {
+    **dict.fromkeys(
+        ("map", "sorted_map", "set", "sorted_set", "counter_map", "multimap", "list", "tree"), ()
+    ),
+    **dict.fromkeys(("queue", "work_queue"), ()),
+    **dict.fromkeys(("kv", "etcd"), (LEASES,)),
+    "log": (CONSUMERS,),
+}
+"""The large types, each with its tables that grow without an event. Their other rows are read again only
+after an event. A type that is missing here is read whole at each count."""
 
 
 class _Count(NamedTuple):
@@ -43,8 +53,8 @@ class _Count(NamedTuple):
     applied: int
     """The last entry in it."""
     events: bytes | None
-    """The totals of the partition's history, which change with each event. For a key space, the size of its
-    leases follows."""
+    """The totals of the partition's history, which change with each event. The sizes of the tables that
+    grow without one follow. None: they do not show whether the partition has changed."""
     is_settled: bool
     """Whether this is the size until the next event. Key spaces still remove rows behind the last one, in
     slices, when they are compacted: so theirs is settled once two counts agree."""
@@ -67,6 +77,9 @@ class StoredBytes:
         """The targets to count, in order, each with its group."""
         self._is_due = trio.Event()
         self._keeps_history: Final = {type_ for type_, machine in machines().items() if machine.KEEPS_HISTORY}
+        self._without_events: Final = {
+            type_: _WITHOUT_EVENTS.get(machine.NAME) for type_, machine in machines().items()
+        }
         self._free: Final = {type_ for type_, machine in machines().items() if machine.IDLE_MS}
         """Types that count for no quota, since the cluster removes them when they are idle."""
 
@@ -136,17 +149,15 @@ class StoredBytes:
         if instance is None or instance[0] in self._free:
             return _Count(0, epoch, index, None, True)
         history = history_prefix(*place)
-        events, known = rows.get(history), self._counts.get(target)
+        tables, known = self._without_events.get(instance[0]), self._counts.get(target)
+        events = None if tables is None else rows.get(history)
         keeps_history = instance[0] in self._keeps_history
-        if keeps_history and events is not None:  # The leases of key spaces come and go without an event.
-            events += U64.pack(await _sum(rows, target + bytes((LEASES,))))
+        if events is not None:
+            for table in tables or ():
+                events += U64.pack(await _sum(rows, target + bytes((table,))))
         if known is not None and (events is None or (known.epoch, known.events) != (epoch, events)):
             known = None
-        if (
-            known is not None
-            and known.is_settled
-            and instance[0] != MachineMachine.TYPE  # Those of users need not emit an event for each change.
-        ):
+        if known is not None and known.is_settled:
             return known._replace(applied=index)
         size = await _sum(rows, target) + await _sum(rows, history, live_only=not keeps_history)
         is_settled = not keeps_history or (known is not None and known.size == size)

@@ -376,7 +376,7 @@ def test_the_last_administrator_stays_and_access_control_can_be_switched_off(sec
 def test_a_restore_says_that_revoked_tokens_are_valid_again(secured: Secured, tmp_path: Path) -> None:
     secured.run("snapshot", "save", str(tmp_path / "backup"))
     data = tmp_path / "data"
-    restore = ("snapshot", "restore", str(tmp_path / "backup"), str(data), "--name", "n1")
+    restore = ("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), str(data), "--name", "n1")
     printed = secured.run(*restore, user=None)
     for words in ("revoked since then are valid again", "`quorate token ls`", "`quorate token revoke`"):
         assert words in printed

@@ -5,10 +5,10 @@ from __future__ import annotations
 
 import itertools
 import os
-import subprocess
 import time
 import urllib.request
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -21,43 +21,18 @@ from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 from tests.helpers.devprocess import free_port
+from tests.helpers.small_disks import NEEDS_ROOT, a_disk, fill
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = [
-    pytest.mark.cluster,
-    pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk"),
-    pytest.mark.long("faults"),
-]
+pytestmark = [pytest.mark.cluster, NEEDS_ROOT, pytest.mark.long("faults")]
 DISK_MIB = 200
 
 
 @pytest.fixture
 def disks(tmp_path: Path) -> Iterator[list[Path]]:
     """Three disks."""
-    mounted: list[Path] = []
-    try:
-        for number in range(3):
-            disk = tmp_path / f"disk{number}"
-            disk.mkdir()
-            mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(disk)]
-            made = subprocess.run(mount, check=False, capture_output=True, text=True)
-            if made.returncode:
-                pytest.skip(f"this computer mounts no tmpfs: {made.stderr}")
-            mounted.append(disk)
-        yield mounted
-    finally:
-        for disk in mounted:
-            subprocess.run(["umount", "--lazy", disk], check=True)
-
-
-def fill(disk: Path) -> None:
-    """Takes all free space."""
-    with (disk / "other").open("wb", buffering=0) as file:
-        while True:
-            try:
-                file.write(bytes(1 << 20))
-            except OSError:
-                return
+    with ExitStack() as stack:
+        yield [stack.enter_context(a_disk(tmp_path / f"disk{number}", DISK_MIB)) for number in range(3)]
 
 
 def ready_text(port: int) -> str:

@@ -94,7 +94,7 @@ def test_only_the_groups_of_a_damaged_store_are_lost_and_its_files_stay(
     assert recover(data) == FAILED
     assert not [*data.glob("set-aside*"), *data.glob("unfinished")]
     capsys.readouterr()
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     said = capsys.readouterr().err
     assert f"everything in group {', '.join(map(str, sorted(lost)))} is lost" in said
     if damage == "manifest" or (damage, store) == ("all files gone", ""):
@@ -120,10 +120,10 @@ def test_a_recovery_that_is_interrupted_at_any_step_can_be_repeated(data, monkey
     ]:
         with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
             patch.setattr(*step)
-            recover(data, yes=True)
+            recover(data, lock_wait=0, yes=True)
         with pytest.raises(DirectoryRefused, match="run `quorate recover` again"):
             StoreDirectory.open(data, "n1")
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     check_serves_all_but(data, lost)
     assert tables(data / "set-aside-1") == left
 
@@ -131,19 +131,19 @@ def test_a_recovery_that_is_interrupted_at_any_step_can_be_repeated(data, monkey
 def test_a_first_store_that_was_replaced_serves_again(data):
     with closing(StoreDirectory.open(data, "n1")) as directory:
         directory.mark_removed(f"n1 {NAME_TAKEN}")
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     check_serves_all_but(data, ())
 
 
 def test_a_store_that_the_recovery_did_not_read_is_never_given_up(data, tmp_path):
     (data / "+2").rename(tmp_path / "unmounted")
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     (tmp_path / "unmounted").rename(data / "+2")
     with pytest.raises(Failure, match="may have the last copy"):
-        recover(data, yes=True)
+        recover(data, lock_wait=0, yes=True)
     with closing(StoreDirectory.open(data, "n1")) as directory:
         directory.mark_unfinished()
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     assert len(groups_in(data / "set-aside-1+2")) == 2
 
 
@@ -156,7 +156,7 @@ def test_a_store_that_returns_after_the_recovery_stays_and_is_named_everywhere(
         remove_files(data)
     further = data / "+2"
     further.rename(tmp_path / "unmounted")
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     (tmp_path / "unmounted").rename(further)
     before, computers = tables(further), Computers(tmp_path, 1)
     host = computers.start(1, processes)
@@ -193,7 +193,7 @@ def test_a_group_that_is_newer_than_the_surviving_state_is_copied(data, monkeypa
     monkeypatch.setattr(
         recovering.Survivor, "_copy", lambda *args: kept.append(args[1].identity.group) or copy(*args)
     )
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     assert newest in kept
 
 
@@ -208,7 +208,7 @@ def test_a_damaged_store_at_a_mount_point_stays_there(data, monkeypatch, capsys)
         return rename(old, new)
 
     monkeypatch.setattr(Path, "rename", busy)
-    assert recover(data, yes=True) == DONE
+    assert recover(data, lock_wait=0, yes=True) == DONE
     assert "+2 is a mount point" in capsys.readouterr().err
     assert (is_kept(data / "+2"), is_member(data / "+2")) == (True, False)
 
@@ -217,7 +217,7 @@ def test_nothing_moves_if_no_store_is_whole(data):
     for store in ("", "+2", "+3"):
         break_manifest(data / store)
     with pytest.raises(Failure, match="restore a backup"):
-        recover(data, yes=True)
+        recover(data, lock_wait=0, yes=True)
     assert not list(data.glob("set-aside*"))
 
 
@@ -228,10 +228,10 @@ def test_damage_that_only_reading_shows_is_set_aside_by_the_next_run(data):
         content[20] ^= 1
         table.write_bytes(content)
     try:
-        recover(data, yes=True)
+        recover(data, lock_wait=0, yes=True)
     except Failure as error:  # Unless opening has shown it.
         assert "`quorate recover` again" in str(error)
-        recover(data, yes=True)
+        recover(data, lock_wait=0, yes=True)
     assert tables(data / "set-aside-1")
     check_serves_all_but(data, lost)
 
@@ -245,7 +245,7 @@ def test_the_last_of_three_hosts_serves_with_its_previous_flags_and_takes_new_me
             computers.kill(number)
         remove_files(tmp_path / "n1")
         shutil.rmtree(tmp_path / "n2")
-        assert recover(tmp_path / "n1", yes=True) == DONE
+        assert recover(tmp_path / "n1", lock_wait=0, yes=True) == DONE
         computers.start(1, 2).wait_until_ready()
         computers.start(2, 2, joins=True).wait_until_ready()
         computers.wait_for(even([1, 2], 2))

@@ -80,7 +80,7 @@ def test_a_backup_is_restored_into_either_ordering(tmp_path):
         folder.mkdir()
         if count > 1:
             flags = "--name", "n1", "--ordering", wanted
-            done = command("snapshot", "restore", str(backup), str(folder / "n1"), *flags)
+            done = command("snapshot", "restore", "--lock-wait=0", str(backup), str(folder / "n1"), *flags)
             assert done.returncode == 0, done.stderr
         with computers_of(folder, 1, 1, *NOPAXOS) as computers:
             assert (computers.add_to_all(), ordering(computers)) == (count, wanted)

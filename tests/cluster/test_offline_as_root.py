@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from quorate.shards.storage.store.directory import StoreDirectory
+import quorate
+from quorate.ops.backups import saving
+from quorate.ops.backups.archive import write_durably
+from quorate.ops.nodes.new_tokens import new_token
+from quorate.shards.node.access_recovery import leave_token
+from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, lock_directory
+from quorate.shards.storage.store.directory_lock import DirectoryLock
+from quorate.shards.storage.store.notes_file import NotesFile
+from quorate.shards.storage.store.small_file import write_small_file
 from tests.cluster.test_restored_clusters import run, serve
 from tests.helpers.devprocess import free_port
 
@@ -34,8 +45,8 @@ def test_offline_commands_leave_every_file_to_the_owner_of_the_directory(tmp_pat
         os.chown(path, USER, USER)
     for words in (
         ("check", "data", str(data)),
-        ("recover", str(data), "--yes"),
-        ("snapshot", "restore", str(tmp_path / "backup"), str(empty), "--name", "n1"),
+        ("recover", str(data), "--lock-wait=0", "--yes"),
+        ("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), str(empty), "--name", "n1"),
     ):
         run(*words)
         assert of_others(data) + of_others(empty) == [], words
@@ -56,3 +67,68 @@ def test_root_gives_away_only_the_nodes_files_and_follows_no_link(tmp_path: Path
     directory.close()
     assert {path.stat().st_uid for path in (private, *kept)} == {0}
     assert {(data / name).stat().st_uid for name in ("store", "lock", "rocks", "rocks/CURRENT")} == {USER}
+
+
+def save_file(data: Path) -> None:
+    with saving._destination(data / "backup") as (path, _), saving._new_file(path) as file:
+        file.write(b"backup")
+
+
+WRITERS: dict[str, Callable[[Path], object]] = {
+    "new-administrator.part": lambda data: leave_token(data, new_token("recovery")[1]),
+    "lock": lambda data: DirectoryLock(data / "lock"),
+    "store.new": lambda data: write_small_file(data / "store", {}),
+    "times": lambda data: NotesFile(data / "times"),
+    "rocks/LOG": lock_directory,
+    "rows/rocks/LOG": lock_directory,
+    "+1/lock": lock_directory,
+    "chunk.new": lambda data: write_durably(data / "chunk.new", b"chunk"),
+    "chunks/ab/cd": lambda data: saving.locked(data).__enter__(),
+    f".backup{saving.PART_SUFFIX}": save_file,
+}
+"""By the place of a link: what would write there."""
+
+
+@pytest.mark.parametrize("link", [Path.symlink_to, Path.hardlink_to])
+@pytest.mark.parametrize("place", WRITERS)
+def test_root_writes_through_no_link_of_another_user(
+    tmp_path: Path, place: str, link: Callable[[Path, Path], None]
+) -> None:
+    data, private = tmp_path / "data", tmp_path / "private"
+    private.write_text("root's own")
+    (data / place).parent.mkdir(parents=True)
+    link(data / place, private)
+    for path in (data, *data.rglob("*")):
+        if path.is_symlink() or path.is_dir():
+            os.lchown(path, USER, USER)
+    with pytest.raises((OSError, DirectoryRefused, StoreFailed), match="root follows no link"):
+        WRITERS[place](data)
+    assert (private.read_text(), private.stat().st_uid) == ("root's own", 0)
+
+
+def test_root_follows_a_users_link_only_to_that_users_files(tmp_path: Path) -> None:
+    data, disk = tmp_path / "data", tmp_path / "disk"
+    for folder in (data, disk):
+        folder.mkdir()
+    (data / "+1").symlink_to(disk)
+    (data / "backup").symlink_to(tmp_path / "missing")
+    for path in (data, data / "+1", data / "backup"):
+        os.lchown(path, USER, USER)
+    for write in (lock_directory, save_file):
+        with pytest.raises((OSError, DirectoryRefused), match="root follows no link"):
+            write(data)
+    os.chown(disk, USER, USER)
+    lock_directory(data).release()
+
+
+def test_one_module_creates_the_files_of_nodes_and_backups_and_gives_them_away() -> None:
+    package = Path(quorate.__file__).parent
+    unguarded = re.compile(r"chown\(|O_CREAT(?!.*O_EXCL)|\.write_(text|bytes)\(")
+    found = {
+        path.name
+        for folder in ("shards", "ops/backups")
+        for path in (package / folder).rglob("*.py")
+        if unguarded.search(path.read_text())
+    }
+    # The last writes into a folder that it has just created.
+    assert found == {"foreign_folders.py", "recovery.py"}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from functools import partial
 from pathlib import Path
 
@@ -47,10 +46,18 @@ def test_a_connected_program_goes_on_with_the_cluster_that_took_over(way: str, t
             run("snapshot", "save", str(tmp_path / "backup"), url=url)
         nodes[0].end(signal.SIGKILL)
         if way == "restored":
-            run("snapshot", "restore", str(tmp_path / "backup"), str(tmp_path / "new"), "--name", "n1")
+            run(
+                "snapshot",
+                "restore",
+                "--lock-wait=0",
+                str(tmp_path / "backup"),
+                str(tmp_path / "new"),
+                "--name",
+                "n1",
+            )
             nodes[0] = serve(tmp_path / "new", port, "--peer", peer)
         else:
-            run("recover", str(data), "--yes")
+            run("recover", str(data), "--lock-wait=0", "--yes")
             nodes[0] = serve(data, port, "--cluster", f"n1={peer}", "--groups", "4")
 
     async def main() -> None:
@@ -114,11 +121,19 @@ def test_revisions_and_positions_that_were_lost_are_refused_with_the_reason(way:
             assert position is not None
         node.end(signal.SIGKILL)
         if way == "restored":
-            run("snapshot", "restore", str(tmp_path / "backup"), str(tmp_path / "new"), "--name", "n1")
+            run(
+                "snapshot",
+                "restore",
+                "--lock-wait=0",
+                str(tmp_path / "backup"),
+                str(tmp_path / "new"),
+                "--name",
+                "n1",
+            )
             node = serve(tmp_path / "new", port, "--peer", peer)
         else:  # Other nodes had more than the one that is left.
             lost += 1000
-            run("recover", str(data), "--yes")
+            run("recover", str(data), "--lock-wait=0", "--yes")
             node = serve(data, port, "--cluster", f"n1={peer}", "--groups", "4")
         with quorate.blocking.connect(url) as client:
             space, text = client.kv("k"), f"revision {lost} was lost when the cluster was restored"
@@ -150,15 +165,24 @@ def test_a_second_restore_of_a_backup_repeats_no_revision_of_the_etcd_api(tmp_pa
         with quorate.blocking.connect(url) as client:
             revisions = {"saved": client.etcd("saved").put("a", "1"), "later": 0}
         run("snapshot", "save", str(tmp_path / "backup"), url=url)
-        for name in ("first", "second"):
+        # The last two take a backup whose revisions are the clock's already.
+        for name, backup in (("a", "backup"), ("b", "backup"), ("c", "after a"), ("d", "after a")):
             node.end()
-            time.sleep(1)  # A restore reads the clock in seconds.
-            run("snapshot", "restore", str(tmp_path / "backup"), str(tmp_path / name), "--name", "n1")
+            run(
+                "snapshot",
+                "restore",
+                "--lock-wait=0",
+                str(tmp_path / backup),
+                str(tmp_path / name),
+                "--name",
+                "n1",
+            )
             node = serve(tmp_path / name, port, "--peer", peer)
             with quorate.blocking.connect(url) as client:
                 for space, before in list(revisions.items()):
                     revisions[space] = client.etcd(space).put("a", "2")
-                    assert revisions[space] > before
+                    assert before < revisions[space] < 10**14, "Lua's cjson writes only 14 digits"
+            run("snapshot", "save", str(tmp_path / f"after {name}"), url=url)
     finally:
         node.end()
 
@@ -187,7 +211,15 @@ def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: 
 
     def restore() -> None:
         nodes[0].end(signal.SIGKILL)
-        run("snapshot", "restore", str(tmp_path / "backup"), str(tmp_path / "new"), "--name", "n1")
+        run(
+            "snapshot",
+            "restore",
+            "--lock-wait=0",
+            str(tmp_path / "backup"),
+            str(tmp_path / "new"),
+            "--name",
+            "n1",
+        )
         nodes[0] = serve(tmp_path / "new", port, "--peer", peer)
 
     async def main() -> None:

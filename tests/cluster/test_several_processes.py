@@ -124,7 +124,7 @@ def test_the_only_copy_of_a_group_outlives_the_replacement_of_its_process(tmp_pa
         computers.start(1, 2)
         wait_until(lambda: "may have the last copy" in computers.said(1), state=lambda: computers.said(1))
         assert computers.running[1].end() == 0
-        assert computers.run("recover", str(tmp_path / "n1"), "--yes").returncode == 0
+        assert computers.run("recover", str(tmp_path / "n1"), "--lock-wait=0", "--yes").returncode == 0
         computers.start(1, 2).wait_until_ready()
         assert computers.add_to_all() == 2
 
@@ -285,12 +285,14 @@ def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_p
         assert "further process" in command("recover", str(tmp_path / "n1" / "+2"), "--yes").stderr
         for manifest in (tmp_path / "n3" / "+2" / "rocks").glob("MANIFEST*"):
             manifest.write_text("broken")
-        also = command("recover", str(tmp_path / "n1"), "--also", str(tmp_path / "n3"), "--yes")
+        also = command(
+            "recover", str(tmp_path / "n1"), "--also", str(tmp_path / "n3"), "--lock-wait=0", "--yes"
+        )
         assert "+2 is damaged; its file" in also.stderr
         (tmp_path / "disk").rename(tmp_path / "unmounted")
         assert "mount that disk" in command("recover", str(tmp_path / "n1"), "--yes").stderr
         (tmp_path / "unmounted").rename(tmp_path / "disk")
-        done = command("recover", str(tmp_path / "n1"), "--yes")
+        done = command("recover", str(tmp_path / "n1"), "--lock-wait=0", "--yes")
         assert (done.returncode, "is lost" in done.stderr) == (0, False), done.stderr
         computers.start(1, 2).wait_until_ready()
         computers.wait_for(even([1], 2))

@@ -114,11 +114,14 @@ def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Pa
         with EtcdClient(address, GUARD_S) as client:
             with pytest.raises(Refused, match="run `quorate cluster upgrade`"):
                 client.ask("Put", key=b"k", value=b"v")
+            # Patroni refuses nodes with a lower term than it has seen, and earlier releases tell 1.
+            assert client.ask("MemberList")["header"]["raft_term"] == 1
             done = quorate("cluster", "upgrade", url=url)
             assert done.returncode == 0, done.stderr
             wait_until(lambda: quorate("primitive", "info", "etcd", url=url).returncode == 0)
             wait_until(lambda: puts(client, b"k", b"v"))
             assert client.values(b"k") == [b"v"]
+            assert client.ask("MemberList")["header"]["raft_term"] > 1
     finally:
         node.end()
 

@@ -80,7 +80,6 @@ def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: P
 def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) -> None:
     module = tmp_path / "seats.py"
     module.write_text(FILES[0][1])
-    (tmp_path / "program.py").write_text(PROGRAM)
     with a_cluster(tmp_path, groups=1) as cluster:
         cluster.start("n1", "n2", more=["--machine", "seats"], folder=tmp_path)
         cluster.start("n3")
@@ -88,7 +87,8 @@ def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) ->
         with blocking.connect(cluster.url()) as client, pytest.raises(UpgradeNeeded, match="start each with"):
             client.machine("monday", kind="Seats").call("taken")
         restart(cluster, "n3", tmp_path)
-        run(tmp_path, "program.py", url=cluster.url())
+        (tmp_path / "program.py").write_text(PROGRAM.replace("quorate://127.0.0.1:7400", cluster.url()))
+        run(tmp_path, "program.py")
         for command, printed in COMMANDS:
             assert run(tmp_path, "-m", "quorate", *shlex.split(command), url=cluster.url()) == f"{printed}\n"
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import trio
 
-from quorate.primitives.errors import ERRORS, Code, QuorateError, SessionLost, TypeMismatch
+from quorate.primitives.errors import ERRORS, Code, Deleted, QuorateError, SessionLost, TypeMismatch
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import Cancellable, Causal, ClientPort, LeaseState, ReadLevel
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found, lookup_query
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, SlotId
@@ -310,10 +310,10 @@ class LocalPort:
     # -- its parts -----------------------------------------------------------------------------------------
 
     def _resolve(self, ref: Reference, *, create: bool) -> bool:
-        if ref.primitive is not None:
+        if ref.primitive is not None and ref.only is None:
             return True
         slot = slot_of(ref.namespace, ref.name)
-        if create:
+        if create and ref.only is None:
             args, body = create_arguments(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
             at = self.session.send(slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.CREATE, args, body)
             answer = self.session.answers[slot, at]
@@ -323,10 +323,11 @@ class LocalPort:
         if self._judge(answer).code == Code.CONDITION:
             return False
         found = decode_found(answer.result)
+        if ref.only is not None and ref.only.revision != found.revision:
+            raise Deleted(f"{ref.name!r} was deleted while it was read")
         if found.type != ref.type:
             raise TypeMismatch(f"{ref.name!r} exists as another type")
-        ref.primitive = PrimitiveId(slot, found.revision)
-        ref.spread = found.partitions
+        ref.resolve(Resolved(PrimitiveId(slot, found.revision), found.partitions, found.config))
         return True
 
     def _partition(self, ref: Reference, key: bytes | None, partition: int | None) -> int:

@@ -53,7 +53,15 @@ UNREADABLE: Final = common_name(b"\0alice", 0x03)
 """A name that is no text."""
 
 
-def sign(directory: Path, file: str, subject: bytes, more: bytes = b"") -> quorate.Tls:
+def sign_without_usage(directory: Path) -> quorate.Tls:
+    """A client's certificate as openssl makes it: without an extended key usage. It names 127.0.0.1."""
+    host = extension(_NAMES, der(0x30, der(0x87, bytes((127, 0, 0, 1)))))
+    return sign(directory, "app", common_name(b"app"), host, usage=b"")
+
+
+def sign(
+    directory: Path, file: str, subject: bytes, more: bytes = b"", *, usage: bytes = _CLIENTS
+) -> quorate.Tls:
     """Has the CA in ``directory`` sign a client's certificate, and returns the client's files."""
     authority = x509.load_pem_x509_certificate((directory / "ca.crt").read_bytes())
     signer = serialization.load_pem_private_key((directory / "ca.key").read_bytes(), None)
@@ -73,7 +81,7 @@ def sign(directory: Path, file: str, subject: bytes, more: bytes = b"") -> quora
         der(0x30, *dates),
         subject,
         public,
-        der(0xA3, der(0x30, _CLIENTS, more)),
+        der(0xA3, der(0x30, usage, more)),
     )
     signature = signer.sign(signed, ec.ECDSA(hashes.SHA256()))
     certificate, secret = directory / f"{file}.crt", directory / f"{file}.key"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import pickle
 import threading
 import time
@@ -19,6 +20,7 @@ import trio
 from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.executors.debug import DebugExecutor
 from apscheduler.jobstores.base import JobLookupError
+from apscheduler.schedulers.asyncio import AsyncIOScheduler
 from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.schedulers.base import STATE_PAUSED, STATE_STOPPED, BaseScheduler
 
@@ -388,3 +390,28 @@ def test_a_sleeping_scheduler_is_woken_after_all_jobs_were_removed(shop: Shop) -
 def test_invalid_options_are_refused_with_the_remedy(quorate_url: str, options: Any, text: str) -> None:
     with pytest.raises(ValueError, match=text):
         JobStore(quorate_url, **options)
+
+
+def test_a_job_that_will_never_run_under_a_used_id_is_logged(
+    shop: Shop, caplog: pytest.LogCaptureFixture
+) -> None:
+    scheduler = shop.scheduler()
+    scheduler.add_job(int, id="mail", **ONE_OFF)
+    wait_until(lambda: shop.runs)
+    scheduler.add_job(int, "date", id="mail", run_date=PAST - timedelta(days=1))
+    assert "Job 'mail' will not run" in caplog.text
+
+
+def test_a_change_does_not_wake_a_scheduler_whose_event_loop_is_closed(shop: Shop) -> None:
+    async def started() -> Any:
+        scheduler = AsyncIOScheduler(timezone=UTC, jobstores={"default": store})
+        scheduler.start()
+        return scheduler
+
+    with shared_client(shop.url, {}):
+        store = JobStore(url=shop.url)
+        asyncio.run(started())
+        try:
+            store._wake()
+        finally:
+            store.shutdown()

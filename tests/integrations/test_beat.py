@@ -370,3 +370,9 @@ app.config_from_object({{  # As in a Django project.
         finally:
             process.kill()
     wait_until(lambda: shop.timetable.lock.holder() is None)
+
+
+def test_an_argument_that_cannot_be_stored_gets_no_advice_for_handles(shop: Shop) -> None:
+    with pytest.raises(TypeError, match="tuple") as raised:
+        shop.timetable.put("bad", "shop.bad", every=1, args=[(1, 2)])
+    assert "type=" not in str(raised.value)

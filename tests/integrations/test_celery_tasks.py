@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from typing import Any
 from uuid import UUID
@@ -19,7 +20,7 @@ from quorate.blocking import Client
 from quorate.django import Cache
 from quorate.ops.integrations.celery.broker.envelopes import headers_of
 from quorate.ops.integrations.clients import shared_client
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -99,6 +100,27 @@ def test_tasks_that_wait_are_listed_until_revoked_or_purged(app: Any, quorate_cl
     assert list(quorate.celery.waiting(app)) == []
     assert quorate_client.sorted_map("celery/delayed").size() == 0
     assert quorate_client.sorted_map("celery/parts").size() == 0
+
+
+def test_an_eta_counts_by_the_wall_clock(
+    app: Any, quorate_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    app.conf.broker_transport_options["eta_lead"] = 2
+    shop, got = quorate_client.together("shop"), list[Any]()
+    for name, argument, countdown in (("later", "", 7200), ("small", "", 600), ("large", "x" * 2**20, 600)):
+        app.send_task("bill", [argument], task_id=name, countdown=countdown)
+    for name, countdown in (("later step", 7200), ("step", 600)):
+        shop.transact(quorate.celery.step(shop, app.signature("ship", task_id=name, countdown=countdown)))
+    before = time.time
+    monkeypatch.setattr(time, "time", lambda: before() + 3600)  # An outage: the cluster has not counted it.
+    queues = [app.amqp.queues[name] for name in ("celery", "shipping")]
+    with app.connection() as connection, connection.Consumer(queues, on_message=got.append, no_ack=True):
+        while len(got) < 3:
+            connection.drain_events(timeout=GUARD_S)
+        notes = quorate_client.sorted_map("celery/delayed")
+        wait_until(lambda: notes.count(prefix=b"") == 2)
+    assert sorted(message.headers["id"] for message in got) == ["large", "small", "step"]
+    assert ready(app, "celery") == ready(app, "shipping") == []
 
 
 @pytest.mark.parametrize("id", ["reminder", UUID(int=1), 7, "x" * 2000], ids=["text", "uuid", "int", "long"])

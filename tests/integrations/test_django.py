@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import pickle
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -118,6 +120,54 @@ def test_a_timeout_beyond_what_the_cluster_counts_means_for_ever(cache: Cache) -
 
 
 PAGE: Final = "x" * (1 << 20)
+each_form = pytest.mark.parametrize("value", ["text", 7, PAGE], ids=["pickle", "integer", "parts"])
+
+
+def stand_still(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    """Lets time pass on the wall clock and not in the cluster, as an outage does."""
+    before = time.time
+    monkeypatch.setattr(time, "time", lambda: before() + seconds)
+
+
+@each_form
+def test_a_timeout_counts_by_the_wall_clock(
+    cache: Cache, value: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cache.set("set", value, 600)
+    cache.add("added", value, 600)
+    cache.set_many({"many": value}, 600)
+    for key, first, second in (("shortened", None, 600), ("extended", 600, 7200), ("kept", 600, None)):
+        cache.set(key, value, first)
+        assert cache.touch(key, second)
+    cache.set("replaced", value, 600)
+    cache.set("replaced", value, None)
+    over, alive = ["set", "added", "many", "shortened"], ["extended", "kept", "replaced"]
+    if value == 7:
+        assert (cache.incr("set"), cache.decr("set")) == (8, 7)
+    assert list(cache.get_many(over + alive)) == over + alive
+    stand_still(monkeypatch, 3600)
+    assert cache.get_many(over + alive) == dict.fromkeys(alive, value)
+    for key in over:
+        assert (cache.get(key), key in cache, cache.touch(key)) == (None, False, False)
+        with pytest.raises(ValueError, match="not found"):
+            cache.incr(key)
+    with ThreadPoolExecutor(4) as threads:
+        assert sum(threads.map(lambda _: cache.add("added", value, 600), range(4))) == 1
+    assert cache.get("added") == value
+
+
+def test_older_releases_share_the_entries(
+    cache: Cache, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    older: Any = quorate_client.map("django cache")
+    cache.set_many({"text": "a", "count": 1, "renewed": 1}, 600)
+    assert cache.add("lock", "mine", 600)
+    assert (pickle.loads(older.get(":1:text")), older.increment(":1:count")) == ("a", 2)
+    older.put(":1:old", pickle.dumps("b"), ttl=7200)
+    assert older.set_ttl(":1:lock", 7200) and older.set_ttl(":1:renewed", 7200)
+    stand_still(monkeypatch, 3600)
+    assert not cache.add("lock", "yours")
+    assert cache.get_many(["count", "renewed", "lock", "old"]) == {"renewed": 1, "lock": "mine", "old": "b"}
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from tests.languages.revoking import REASONS, revoking
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
 SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
+LONG_SCENARIOS = ("bulk", "cancels", "attempts", "namespaces", "interrupts", "keys", "consumers")
 EXAMPLE = ROOT / "examples/java/src/main/java/LeaderElection.java"
 
 
@@ -46,11 +47,16 @@ def start(node, tmp_path):
     return started
 
 
-@pytest.mark.parametrize(
-    "name", ["basics", *(pytest.param(one, marks=long) for one in ("bulk", "cancels", "attempts"))]
-)
+@pytest.mark.parametrize("name", ["basics", *(pytest.param(one, marks=long) for one in LONG_SCENARIOS)])
 def test_the_scenario_holds(start, name):
     with start(name) as process:
+        process.wait()
+
+
+@long
+@pytest.mark.parametrize("name", ["stalls", "unreached"])
+def test_the_scenario_holds_without_a_cluster(start, name):
+    with start(name, url=f"quorate://127.0.0.1:{free_port(1)}") as process:
         process.wait()
 
 

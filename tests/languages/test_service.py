@@ -64,6 +64,25 @@ def test_values_are_stored_in_one_form_or_refused(api, python):
             assert python.value("v").compare_and_set(decode_value(bytes.fromhex(vector["stored"])), "other")
 
 
+@pytest.mark.parametrize(
+    ("value", "ending"),
+    [
+        (b"\xc2\x49" + b"\1" * 9, "store it as text"),
+        (b"\xc0" + cbor("+10000-01-01T00:00:00Z"), "store others as numbers"),
+        (b"\xd8\x25" + cbor(bytes(16)), "list or map"),
+        (b"\xd9\x30\x39\1", "list or map"),
+        (b"\x81" * 17 + b"\1", "deeper than 16 levels"),
+        (b"\x81" * 30 + b"\1", "deeper than 16 levels"),
+        (b"\xa1\1\1", "keys are str"),
+    ],
+    ids=["big integer", "year", "known tag", "unknown tag", "deep", "deeper", "key"],
+)
+def test_a_refused_value_is_explained_in_words_that_hold_in_any_language(api, value, ending):
+    with pytest.raises(Failed) as failed:
+        api.call("Value.Set", "v", value=value)
+    assert failed.value.error.message.endswith(ending)
+
+
 def test_null_is_a_value_and_a_missing_one_is_absent(api, python):
     python.map("m").put("k", None)
     assert [api.call("Map.Get", "m", key=cbor(key)) for key in ("k", "other")] == [cbor(None), None]
@@ -274,3 +293,23 @@ def test_a_consumer_is_done_only_with_the_entries_that_it_has_asked_beyond(api, 
     assert (python.log("l").saved("c") or 0) <= last.index
     entries.send()
     wait_until(lambda: python.log("l").saved("c") == last.index + 1)
+
+
+@pytest.mark.long("languages")
+def test_a_program_may_leave_its_events_unread_for_as_long_as_its_session_timeout(node, python):
+    planted = (
+        "from quorate.router.links import dialing; from quorate.shards.frontends.grpc.port import Port\n"
+        "Port.__init__.__kwdefaults__['unread_s'] = 0.2\n"
+        "dialing._OPTIONS[0] = (*dialing._OPTIONS[0][:2], 200)"  # The system's own limit, in milliseconds.
+    )
+    with proxy(node.url, planted) as process, Api(process.address) as api:
+        grant = api.open(namespace=python.namespace).call("Lock.Acquire", "l")
+        next(watch := api.begin("Value.Watch", "v"))
+        for stream in (None, watch.number):
+            api.grpc.http.increment_flow_control_window(1 << 30, stream)
+        api.ping(grant.held)
+        for _ in range(10):
+            python.value("v").set(bytes(500_000))
+        time.sleep(2)  # The pause. A shorter one would pass without testing anything.
+        assert len(list(islice(events(watch), 10))) == 10
+        assert api.ping(grant.held).held_until[0] > clock()

@@ -16,6 +16,7 @@ from quorate.bench.verify.world.database import process
 from quorate.bench.verify.world.database.server import Server
 from quorate.shards.storage.database import journal, steps
 from quorate.shards.storage.database.follower import Follower
+from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.roles import Roles, engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.writer import Writer
@@ -137,11 +138,11 @@ def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
 
     async def careless(self: Writer, look: journal.Look) -> int:
         head = look.head
-        if head.writer == self._last.writer and head.seq < self._before[0]:
-            self._before, self._last, self.acknowledged = (head.seq, head.writer), head, head
+        if head.writer == self._last.writer and self._kept.writer_of(head.seq) is None:
+            self._last = self.acknowledged = head
             self._kept.clear()
+            self._kept.add(head)
             self._unsent.clear()
-            self._kept_bytes = 0
         return await repair(self, look)
 
     patch.setattr(Writer, "repair", careless)
@@ -154,7 +155,7 @@ def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
     suites=_SCENES,
 )
 def _writer_keeps_no_records(patch: Patch) -> None:
-    _edit(patch, Writer, "_acknowledge", "self._kept_bytes > self._kept_max", "self._kept")
+    _edit(patch, KeptRecords, "add", "self._bytes > self._limit_bytes", "self._bytes")
 
 
 @mutation(

@@ -144,7 +144,9 @@ async def _restore(now: Moment) -> None:
     for name in [name for name in hosts.all if name != host.name]:
         await hosts.drop(name)
     now.writes.go_back(kept)
-    await _offline(hosts, "snapshot", "restore", file, str(site.folder / host.name), "--name", host.name)
+    await _offline(
+        hosts, "snapshot", "restore", "--lock-wait=0", file, str(site.folder / host.name), "--name", host.name
+    )
     await _grow_from(hosts, host)
 
 
@@ -159,7 +161,7 @@ async def _recover(now: Moment) -> None:
         await hosts.drop(name)
     await site.stop(host.name, is_kill=False)
     now.writes.go_back(kept)
-    await _offline(hosts, "recover", str(site.folder / host.name), "--yes")
+    await _offline(hosts, "recover", str(site.folder / host.name), "--lock-wait=0", "--yes")
     host.is_former = False
     host.replaced.clear()
     await _grow_from(hosts, host)

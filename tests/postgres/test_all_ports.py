@@ -28,6 +28,8 @@ def test_clients_of_etcd_and_grpc_find_their_data_at_the_process_that_takes_over
     for number in range(2):
         ports = "--etcd", f"127.0.0.1:{port + number}", "--grpc", f"127.0.0.1:{port + 2 + number}"
         cluster.start(number, *ports, "--backup", f"{backups} every 1h keep 2")
+    for member in etcd(port, "cluster/member/list", {})["members"]:
+        assert member["peerURLs"] == member["clientURLs"]
     written = etcd(port, "kv/put", {"key": KEY, "value": KEY})["header"]["revision"]
     with Api(f"127.0.0.1:{port + 2}", "").open() as api:
         api.call("Map.Put", "users", key=b"ak", value=b"\x01")

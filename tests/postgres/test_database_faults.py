@@ -20,7 +20,7 @@ from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-RECOVER = "run `quorate recover --database`"
+RECOVER = "run `quorate recover --database URL --database-schema "
 LARGE = bytes(1_000_000)
 
 
@@ -146,7 +146,7 @@ def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(t
         cluster.wait_for_log(1, RECOVER)
         # It refuses while any process writes, and watches for longer than a takeover would take.
         assert not cluster.running[1].last_line(), "it must not call itself a standby"
-        recovered = command("recover", *cluster.place, "--yes")
+        recovered = command("recover", *cluster.place, "--lock-wait=0", "--yes")
         assert recovered.returncode == 0, recovered.stderr
         with quorate.blocking.connect(cluster.url) as client:
             assert dict(client.map("entries").items()) == {"early": 1}

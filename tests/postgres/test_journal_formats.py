@@ -61,7 +61,7 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
         server.sql(f"ALTER SCHEMA quorate RENAME TO {schema}")
     with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema=schema) as cluster:
         assert "restored from a dump" in objection(look_at(server, schema), is_lossless=True)
-        recovered = command("recover", *cluster.place, "--yes")
+        recovered = command("recover", *cluster.place, "--lock-wait=0", "--yes")
         assert recovered.returncode == 0, recovered.stderr
         assert number > 1 or "also raises the cluster from level" in recovered.stderr
         cluster.start(0)

@@ -14,6 +14,7 @@ from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.primitives.levels import LEVEL
 from quorate.shards.storage.database.journal import FORMAT, JournalError, Refused, Report, finish
 from tests.compat.former import ON_DATABASE, take_former_release
+from tests.fixtures.make_journal import OPTIONS
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
@@ -170,3 +171,29 @@ def test_processes_are_upgraded_one_by_one_under_load_beside_a_subscriber(tmp_pa
         cluster.start(0)
         check_cluster(cluster.url, writes.acknowledged)
         assert neighbours.finish()
+
+
+@pytest.mark.cluster
+@pytest.mark.long("scenarios")
+def test_status_tells_that_the_conversion_has_failed(former, server, tmp_path):
+    server.run(
+        "psql", "-Xq", "-d", server.url, "-c", "CREATE VIEW quorate.v AS SELECT seq FROM quorate.journal"
+    )
+    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema="quorate") as cluster:
+        assert command("recover", *cluster.place, "--lock-wait=0", "--yes").returncode == 0
+        cluster.start(0)
+        wait_until(lambda: "converting the journal has failed" in command("status", url=cluster.url).stdout)
+
+
+@pytest.mark.cluster
+@pytest.mark.long("releases")
+def test_neither_the_upgrade_nor_the_next_status_hides_that_the_journal_is_not_converted(server, tmp_path):
+    code = take_former_release(tmp_path / "former", ON_DATABASE)
+    with a_cluster(server.url, tmp_path) as cluster:
+        cluster.launch(0, code=code).wait_until_ready()
+        cluster.end(0)
+        server.sql(f"CREATE VIEW {cluster.schema}.v AS SELECT seq FROM {cluster.schema}.journal")
+        cluster.start(0)
+        assert "convert" not in command("status", url=cluster.url).stdout
+        assert "converts the journal" in command("cluster", "upgrade", url=cluster.url).stderr
+        assert "convert" in command("status", url=cluster.url).stdout

@@ -126,6 +126,12 @@ def test_status_top_and_member_ls_show_the_processes_and_the_database(pair, serv
     assert 0 < database["commit_ms"] <= database["commit_p99_ms"]
 
 
+@pytest.mark.parametrize("words", [["ls"], ["show", "1"]])
+def test_tables_of_groups_name_the_active_process(pair, run, words):
+    table = run(pair.url, "group", *words)
+    assert ("p0" in table, "database" in table) == (True, False), table
+
+
 def test_every_process_has_the_metrics_of_the_manual_and_a_standby_none_of_a_node(pair):
     page = (
         (ROOT / "docs" / "reference" / "metrics.generated.md")
@@ -217,7 +223,7 @@ def test_processes_tell_of_an_outage_and_of_a_restore_while_none_serves(tmp_path
         server.sql(f"DROP SCHEMA {cluster.schema} CASCADE;\n{dump}")
         cluster.launch(0, *first.flags)
         first.wait_for({"database_usable": 0, "database_needs_recover": 1})
-        assert "run `quorate recover --database`" in first.page("/")
+        assert f"run `quorate recover --database URL --database-schema {cluster.schema}`" in first.page("/")
 
 
 @pytest.mark.long("scenarios")

@@ -10,12 +10,14 @@ import quorate.blocking
 import quorate.testing
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.workloads.machine import Tally
+from quorate.ops.backups import databases
+from tests.cluster.test_old_locks import on_sleep
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-RECOVER = "run `quorate recover --database`"
+RECOVER = "run `quorate recover --database URL --database-schema "
 
 
 def done(*arguments, **options):
@@ -37,7 +39,7 @@ def test_a_cluster_moves_from_raft_into_a_database_and_back(cluster, tmp_path):
             client.map("large").put(key, value)
         first = next_token(client)
         done("snapshot", "save", str(tmp_path / "raft"), url=raft.url)
-    done("snapshot", "restore", str(tmp_path / "raft"), *cluster.place)
+    done("snapshot", "restore", "--lock-wait=0", str(tmp_path / "raft"), *cluster.place)
     again = command("snapshot", "restore", str(tmp_path / "raft"), *cluster.place)
     assert (again.returncode, "has cluster" in again.stderr) == (1, True)
 
@@ -49,7 +51,15 @@ def test_a_cluster_moves_from_raft_into_a_database_and_back(cluster, tmp_path):
         done("snapshot", "save", str(tmp_path / "database"), url=cluster.url)
     cluster.stop()
 
-    done("snapshot", "restore", str(tmp_path / "database"), str(tmp_path / "n1"), "--name", "n1")
+    done(
+        "snapshot",
+        "restore",
+        "--lock-wait=0",
+        str(tmp_path / "database"),
+        str(tmp_path / "n1"),
+        "--name",
+        "n1",
+    )
     flags = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", cluster.addresses[0]]
     node = NodeProcess(flags, tmp_path / "log")
     try:
@@ -77,7 +87,7 @@ def test_a_restored_dump_serves_only_after_recover_and_then_with_higher_tokens(c
         cluster.wait_for_log(1, "restored from a dump")
         assert command("recover", *cluster.place, stdin="no\n").returncode == 1
         assert not cluster.running[1].last_line().startswith("ready:")
-        done("recover", *cluster.place, stdin="yes\n")
+        done("recover", *cluster.place, "--lock-wait=0", stdin="yes\n")
         assert dict(client.map("users").items()) == {"early": 1}
         assert next_token(client) > token
 
@@ -90,8 +100,36 @@ def test_the_advice_to_delete_a_cluster_spares_the_other_tables_of_its_schema(cl
     server.sql(f"CREATE TABLE {cluster.schema}.orders AS SELECT 1")
     refusal = command("snapshot", "restore", str(tmp_path / "backup"), *cluster.place)
     server.sql(refusal.stderr.rpartition("delete it with ")[2])
-    done("snapshot", "restore", str(tmp_path / "backup"), *cluster.place)
+    done("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), *cluster.place)
     assert server.sql(f"TABLE {cluster.schema}.orders") == "1"
+
+
+@pytest.mark.long("faults")
+def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, server, tmp_path, monkeypatch):
+    backup, waits, fill = tmp_path / "backup", [], databases.fill
+    with quorate.testing.cluster(1) as raft, quorate.blocking.connect(raft.url, session_timeout=70) as client:
+        client.lock("nightly").acquire()
+        client.map("users").put("saved", 1)
+        done("snapshot", "save", str(backup), url=raft.url)
+
+    def fill_beside_a_process(*arguments):
+        cluster.launch(0)
+        cluster.wait_for_log(0, "is under way")
+        return fill(*arguments)
+
+    def sleep(seconds):
+        waits.append(seconds)
+        assert server.sql(f"SELECT timeline FROM {cluster.schema}.journal ORDER BY seq DESC LIMIT 1") == "0"
+
+    monkeypatch.setattr(databases, "fill", fill_beside_a_process)
+    on_sleep(monkeypatch, sleep)
+    databases.restore(backup, server.url, cluster.schema, None, lock_wait_s=None)
+    with quorate.blocking.connect(cluster.url, session_timeout=80) as client:
+        assert client.map("users").get("saved") == 1
+        client.lock("nightly").acquire()
+        cluster.end(0, signal.SIGKILL)
+    databases.recover(server.url, cluster.schema, lambda: True, lock_wait_s=None)
+    assert waits == [70, 80]
 
 
 @pytest.mark.long("faults")
@@ -105,11 +143,11 @@ def test_an_interrupted_recovery_lets_no_process_serve(cluster, server):
         f"CREATE TRIGGER at_the_end BEFORE INSERT ON {cluster.schema}.journal FOR EACH ROW "
         "WHEN (NEW.timeline > 0) EXECUTE FUNCTION public.fail()"
     )
-    assert "no space" in command("recover", *cluster.place, "--yes").stderr
+    assert "no space" in command("recover", *cluster.place, "--lock-wait=0", "--yes").stderr
     server.sql("DROP FUNCTION public.fail CASCADE")
     cluster.launch(0, "--database-failover", "lossless")
     cluster.wait_for_log(0, "run it again")
-    done("recover", *cluster.place, "--yes")
+    done("recover", *cluster.place, "--lock-wait=0", "--yes")
     with quorate.blocking.connect(cluster.url) as client:
         assert next_token(client) > token
 
@@ -121,9 +159,9 @@ def test_recover_applies_the_last_calls_of_a_users_machine(cluster):
     with quorate.blocking.connect(cluster.url) as client:
         client.machine("tally", kind=Tally).call("add", 3)
         cluster.end(0, signal.SIGKILL)  # Usually before the state is written.
-        without = command("recover", *cluster.place, "--yes")
+        without = command("recover", *cluster.place, "--lock-wait=0", "--yes")
         assert without.returncode == 0 or "again, with the nodes' --machine" in without.stderr
-        done("recover", *cluster.place, *machine, "--yes")
+        done("recover", *cluster.place, *machine, "--lock-wait=0", "--yes")
         cluster.start(0, *machine)
     with quorate.blocking.connect(cluster.url) as client:
         assert client.machine("tally", kind=Tally).call("add", 4) == 7
@@ -186,7 +224,7 @@ def test_a_client_or_process_that_has_seen_more_than_a_disk_snapshot_says_so(wit
                 cluster.end(number)
                 cluster.launch(2)  # It knows nothing itself.
                 cluster.wait_for_log(2, f"lost records that p{number} has seen")
-        done("recover", *cluster.place, "--yes")
+        done("recover", *cluster.place, "--lock-wait=0", "--yes")
         if not cluster.running:
             cluster.start(2)
         with quorate.blocking.connect(cluster.url) as client:
@@ -206,6 +244,6 @@ def test_a_dump_that_is_restored_twice_repeats_no_id(cluster, server):
     dump = server.run("pg_dump", *server.as_superuser, "-n", cluster.schema, "app")
     for _ in range(2):
         server.sql(f"DROP SCHEMA {cluster.schema} CASCADE;\n{dump}")
-        done("recover", *cluster.place, "--yes")
+        done("recover", *cluster.place, "--lock-wait=0", "--yes")
         ids.append(next_id())
     assert ids[0] < ids[1] < ids[2]

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 import quorate.blocking
+from quorate.bench.verify.workloads.machine import Tally
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -50,6 +51,23 @@ def test_a_process_that_stops_hands_over_without_a_wait(server, tmp_path):
             assert cluster.end(0) == 0
             assert client.counter("visits").add(1) == 2
             assert [one["name"] for one in client.status()["database"]["processes"]] == ["p1"]
+
+
+@pytest.mark.long("scenarios")
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
+def test_a_standby_that_lacks_a_machine_leaves_the_takeover_to_one_that_has_it(cluster, how):
+    machine = "--machine", Tally.__module__
+    cluster.start(0, *machine)
+    cluster.start(2, *machine, "--takeover", "3s")  # Without its precedence, it would be too late.
+    cluster.launch(1)
+    cluster.wait_for_log(1, "lacks the machine")
+    with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
+        tally = client.machine("tally", kind=Tally)
+        tally.call("add", 3)
+        wait_until(lambda: client.status()["database"]["standbys"] == 1)
+        cluster.end(0, how)
+        assert tally.call("add", 4) == 7
+        assert client.status()["database"]["name"] == "p2"
 
 
 @pytest.mark.long("scenarios")

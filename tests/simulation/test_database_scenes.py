@@ -14,6 +14,7 @@ from quorate.bench.verify.world.database.connection import Quality
 from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
+from quorate.shards.storage.database.journal import JournalError
 from quorate.shards.storage.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
 
 PATIENCE_MS = 20_000
@@ -155,6 +156,32 @@ def test_a_deposed_node_renews_no_lease(new_stage):
     assert kept.state == LeaseState.LOST
 
 
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("fault", ["crash", "terminate"])
+def test_a_standby_that_gives_way_takes_over_late_if_no_other_does(new_stage, fault):
+    stage = new_stage()
+    stage.roles(stage.second).gives_way = True
+    getattr(stage.cluster, fault)(stage.first)
+    stage.run(2 * TAKEOVER_MS)
+    assert stage.roles(stage.second).role == STANDBY
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+
+
+@pytest.mark.long("seeds")
+def test_a_standby_has_a_problem_for_as_long_as_no_commit_succeeds(new_stage):
+    stage = new_stage()
+    append, standby = stage.server.append, stage.roles(stage.second)
+
+    def waiting(*given):
+        raise JournalError("lock timeout")
+
+    stage.server.append = waiting
+    stage.until(lambda: standby.problem)
+    assert not stage.heap.run_until(stage.heap.now_ms + 3 * TAKEOVER_MS, lambda: not standby.problem)
+    stage.server.append = append
+    stage.until(lambda: not standby.problem)
+
+
 def a_long_write(stage):
     """Begins a write of several hundred records."""
     value = stage.client(stage.first).value("large")
@@ -252,6 +279,30 @@ def test_the_writer_sends_again_what_a_failover_has_lost(new_stage):
     assert stage.said("they were sent again")
     stage.cluster.crash(stage.first)
     assert stage.call(stage.client(stage.second).counter("count").get()) == 2
+
+
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("is_lossless", [False, True])
+@pytest.mark.parametrize("fault", ["terminate", "crash"])
+@pytest.mark.parametrize("takeovers", [1, 2])
+def test_the_writer_sends_again_what_was_written_before_its_takeover(
+    new_stage, takeovers, fault, is_lossless
+):
+    stage = new_stage(is_lossless=is_lossless)
+    replicated, active, standby = stage.server.head.seq, stage.first, stage.second
+    for count in range(2, 2 + takeovers):
+        assert stage.call(stage.client(active).counter("count").add(1)) == count
+        getattr(stage.cluster, fault)(active)
+        stage.until(lambda: stage.serves(standby) and active not in stage.cluster.processes)  # noqa: B023
+        stage.cluster.restart(active)
+        active, standby = standby, active
+    assert stage.call(stage.client(active).counter("count").add(1)) == 2 + takeovers
+    stage.server.fail_over(replicated)
+    stage.until(lambda: stage.server.head.timeline == 2)
+    stage.cluster.crash(active)
+    stage.cluster.crash(standby)
+    stage.cluster.restart(standby, is_new=True)
+    assert stage.call(stage.client(standby).counter("count").get()) == 2 + takeovers
 
 
 @pytest.mark.parametrize("is_answer_lost", [False, True])

@@ -177,7 +177,15 @@ class Soak:
         for name in NAMES:
             hosts.stop(name)
         first = NAMES[0]
-        hosts.run("snapshot", "restore", operator.backups, self._folder / "restored", "--name", first)
+        hosts.run(
+            "snapshot",
+            "restore",
+            "--lock-wait=0",
+            operator.backups,
+            self._folder / "restored",
+            "--name",
+            first,
+        )
         hosts.entry[first] = []
         hosts.start(first, "restored").wait_until_ready(PATIENCE_S)
         found = [*differences(saved, self._contents(hosts))]

@@ -48,7 +48,10 @@ def check_restore(
     server.sql(f"DROP DATABASE {OWNER} (FORCE); CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
     server.run("pg_restore", "--exit-on-error", "-d", server.url, str(dump))
     shutil.rmtree(dump)
-    run([*COMMAND, "recover", "--database", server.url, "--yes"], f"the recovery of {dump.name}")
+    run(
+        [*COMMAND, "recover", "--database", server.url, "--lock-wait=0", "--yes"],
+        f"the recovery of {dump.name}",
+    )
     processes = Processes(server.url, folder, port, count=1)
     try:
         processes.start(0)

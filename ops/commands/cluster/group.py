@@ -78,6 +78,8 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     async with reading(common) as client:
         ask = partial(_rows, client)
         rows = await after_elections(await ask(), lambda rows: not _unanswered(rows), ask)
+        if process := await _shown_process(client, common):
+            rows = [{**row, "leader": row["leader"] and process, "replicas": [process]} for row in rows]
     write_rows(common.write, _GROUPS, rows)
     if missing := _unanswered(rows):
         raise Failure(
@@ -104,17 +106,18 @@ async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
         shard_map = await client.shard_map()
         _check_group(shard_map, group)
         report: GroupReport = await administer(client, "group", group)
+        process = await _shown_process(client, common)
     replicas = [
         {
             "replica": one["replica"],
-            "node": node_name(shard_map, one["node"]),
+            "node": process or node_name(shard_map, one["node"]),
             "match": one["match"],
             "behind": None if one["match"] is None else report["last"] - one["match"],
             "snapshot": one["replica"] in report["needs_snapshot"],
         }
         for one in report["replicas"]
     ]
-    record: dict[str, Any] = {**report, "leader": node_name(shard_map, report["leader"])}
+    record: dict[str, Any] = {**report, "leader": process or node_name(shard_map, report["leader"])}
     if "sequencer" in report:
         record["sequencer"] = node_name(shard_map, report["sequencer"])
     if common.write in ("json", "jsonl"):
@@ -237,6 +240,14 @@ def _node(shard_map: ShardMap, group: int, text: str) -> int:
             return node
     names = ", ".join(str(name) for name in replicas_of(shard_map, group))
     raise Failure(f"group {group} has no replica on node {text}; its replicas are on {names}")
+
+
+async def _shown_process(client: Client, common: CommonOptions) -> str:
+    """The active process on a database, which a table names in place of its node; otherwise empty."""
+    if common.write != "table" or len((await client.shard_map()).nodes) > 1:
+        return ""
+    status = await client.status()
+    return status["database"]["name"] if "database" in status else ""
 
 
 async def _rows(client: Client) -> list[Row]:

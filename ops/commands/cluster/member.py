@@ -27,7 +27,7 @@ from __future__ import annotations
 
 import errno
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
@@ -43,7 +43,7 @@ from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
 from quorate.ops.commands.cluster.columns import PROCESSES, process_rows
 from quorate.ops.nodes.hosts import Address, bind_error, host_of
-from quorate.ops.nodes.options import check_node_name
+from quorate.ops.nodes.options import check_node_name, etcd_flags
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.client.client import Client
@@ -51,8 +51,9 @@ from quorate.router.tls.certificates import Tls
 from quorate.router.wire.answers import Cluster, ClusterMember, MemberChange
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS
 from quorate.shards.engine.balancing.nodes import ZONE
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.system.hosts import host_of_node, suffix_of
-from quorate.shards.replica.system.node_labels import set_by_users
+from quorate.shards.replica.system.node_labels import etcd_addresses, set_by_users
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
@@ -133,6 +134,7 @@ async def add(
         host = host_of(host)
     listen, peer = _new_addresses(host, addresses)
     command = _joining(common, nodes, name, str(listen), str(peer))
+    command += etcd_flags(_new_etcd_addresses(host, nodes, {*addresses, listen, peer}))
     if zones := sorted({node["labels"][ZONE] for node in nodes if ZONE in node["labels"]}):
         notice(f"add --label {ZONE}=NAME to the command; the other nodes are in {', '.join(zones)}")
     return await write_result(common.write, Answer({"name": name, "command": command}, command))
@@ -153,6 +155,26 @@ def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Addres
         if used.isdisjoint((client, peer)) and all(map(_is_free, found)):
             return found
         client, peer = client + 2, peer + 2
+
+
+def _new_etcd_addresses(host: str, nodes: Sequence[ClusterMember], taken: set[Address]) -> dict[str, Address]:
+    """Free addresses for a node at ``host``, by each namespace for which other nodes serve the etcd API."""
+    served = [
+        (namespace, Address(*split_address(text)))
+        for node in nodes
+        for namespace, text in etcd_addresses(node["labels"]).items()
+    ]
+    taken = taken | {address for _, address in served}
+    found: dict[str, Address] = {}
+    for namespace, usual in dict(reversed(served)).items():
+        if usual.loopback and not Address(host, 0).loopback:
+            found[namespace] = usual  # Only programs on the node's own host may use it.
+            continue
+        address = Address(host, usual.port)
+        while address in taken or address in found.values() or not _is_free(address):
+            address = Address(host, address.port + 1 if address.port < _PORT_MAX else _PORT_MIN)
+        found[namespace] = address
+    return found
 
 
 def _is_free(address: Address) -> bool:
@@ -241,7 +263,7 @@ async def remove(
             found = _find(cluster, node)
             answer = await administer(client, "member-remove", found["node"], cancel)
         if not cancel:
-            _warn(cluster, found["node"])
+            _warn(cluster, found["node"], also_leaving=answer.pop("also_leaving", ()))
         return await write_result(common.write, Answer(answer))
     async with changing_slowly(common) as (client, change):
         cluster = await _raft_cluster(client, "member-remove")
@@ -249,7 +271,7 @@ async def remove(
         answer = await administer(client, "member-remove", found["node"], False)
         name = found["name"]
         change.unfinished = f"{name} is still being removed; `quorate member remove {name} --cancel` keeps it"
-        _warn(cluster, found["node"])
+        _warn(cluster, found["node"], also_leaving=answer.pop("also_leaving", ()))
         await _until_gone(client, _with_processes(cluster, found))
     return await write_result(common.write, Answer({**answer, "state": "removed"}))
 
@@ -267,6 +289,7 @@ async def replace(
     """Replace a node whose disk or host is lost.
 
     Without NEW, print the command that starts the node again with an empty directory. It may keep its name.
+    The lost node then appears as NAME.NUMBER, such as n2.2, until its replicas have moved.
 
     The command refuses while one of the node's groups has no majority. Only a spare can replace a running
     node; otherwise add a node and remove the old one. Exit code 3: there is no such node.
@@ -308,11 +331,15 @@ async def replace(
             return await write_result(common.write, Answer(answer))
         if successor is None:
             command = _joining(common, cluster["nodes"], found["name"], found["client"], found["peer"])
+            command += etcd_flags(etcd_addresses(found["labels"]))
             for label, value in set_by_users(found["labels"]):
                 command += f" --label {shlex.quote(f'{label}={value}')}"
             count = len(_with_processes(cluster, found))
             command += f" --processes {count}" if count > 1 else ""
-            notice(f"{found['name']} can be started again, with an empty directory")
+            if stuck:
+                notice(f"this command starts {found['name']} anew, but does not bring those groups back")
+            else:
+                notice(f"{found['name']} can be started again, with an empty directory")
             return await write_result(common.write, Answer({**answer, "command": command}, command))
         _warn(cluster, found["node"], to)
         if not background:
@@ -346,16 +373,18 @@ async def _raft_cluster(client: Client, operation: str) -> Cluster:
     """Describes the cluster. Raises Failure if a database keeps its data, so ``operation`` does not apply."""
     cluster: Cluster = await administer(client, "cluster")
     if "database" in cluster:
-        raise Failure(DATABASE_REFUSALS[operation])
+        raise Failure(with_schema(DATABASE_REFUSALS[operation], cluster["database"]["schema"]))
     return cluster
 
 
-def _warn(cluster: Cluster, leaving: int, arriving: int = 0) -> None:
-    """Warns on standard error if the cluster survives fewer failures without a node."""
+def _warn(cluster: Cluster, leaving: int, arriving: int = 0, *, also_leaving: Collection[int] = ()) -> None:
+    """Warns on standard error if the cluster survives fewer failures without a node. ``also_leaving``: nodes
+    whose removal may have begun since ``cluster`` was read."""
     nodes = [node for node in cluster["nodes"] if host_of_node(node["name"]) == node["name"]]
     if all(node["node"] != leaving for node in nodes):
         return  # Its host stays.
-    keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
+    active = {node["node"] for node in nodes if node["state"] == "active"}
+    keeping = active.difference(also_leaving) | {leaving}
     staying = [node["name"] for node in nodes if node["node"] in (keeping | {arriving}) - {leaving}]
     before, after = ((min(cluster["replicas"], count) - 1) // 2 for count in (len(keeping), len(staying)))
     name = next(node["name"] for node in nodes if node["node"] == leaving)

@@ -18,7 +18,8 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import Flag
+from quorate.ops.backups.old_locks import OldLocks
+from quorate.ops.cli.arguments import Flag, SecondsOrZero
 from quorate.ops.cli.exits import DONE, FAILED, Failure, notice
 from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.program import Parameter
@@ -40,7 +41,7 @@ from quorate.shards.storage.store.directory import (
     further_with_data,
     node_of,
 )
-from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 from quorate.shards.storage.store.set_aside import set_first_aside, set_further_aside, stores_set_aside
 
 _PAUSE_S: Final = 0.01
@@ -54,7 +55,6 @@ _COLUMNS: Final = (
     Column("last", title="last entry"),
     Column("node", title="on"),
 )
-_LOST_GRANTS: Final = "programs may still hold locks whose grants were lost"
 _ELSEWHERE: Final = (
     "recover from the stores that are whole, or restore a backup: see "
     "docs/run/recover.md#when-a-quorum-is-lost"
@@ -74,6 +74,7 @@ def recover(
     database: DatabaseUrl | None = None,
     database_schema: Schema | None = None,
     machine: Annotated[Sequence[str], Parameter(metavar="MODULE", read=str, repeats=True)] = (),
+    lock_wait: SecondsOrZero | None = None,
     yes: Flag = False,
 ) -> int:
     """Make a surviving node the whole cluster, after the majority was lost for good.
@@ -86,7 +87,7 @@ def recover(
     refuses while a process is active. Processes that wait for the recovery may keep running.
 
     Revisions and fencing tokens continue above all earlier ones. Connected programs lose their sessions, and
-    continue with new ones.
+    continue with new ones. A paused balancer resumes.
 
     Parameters
     ----------
@@ -103,6 +104,9 @@ def recover(
     machine
         Module with your own state machines, as for `quorate serve`. The command needs it to apply the rest of
         the logs. May be repeated.
+    lock_wait
+        The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
+        none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
     yes
         Do not ask for confirmation.
     """
@@ -112,21 +116,21 @@ def recover(
     try:
         load_machines(machine)
         if isinstance(place, Path):
-            return _recover_directory(place, also, yes=yes)
-        return _recover_database(*place, yes=yes)
+            return _recover_directory(place, also, yes=yes, lock_wait_s=lock_wait)
+        return _recover_database(*place, yes=yes, lock_wait_s=lock_wait)
     except StartError as error:
         raise Failure(str(error)) from None
     except MachineMissing as error:
         raise Failure(f"{error}; run `quorate recover` again, with the nodes' --machine") from None
 
 
-def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool) -> int:
+def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool, lock_wait_s: float | None) -> int:
     try:
         with ExitStack() as opened:
             host = _Host(data, opened)
             host.open_others(also)
             try:
-                incarnation = _recover(host, yes=yes)
+                is_recovered = _recover(host, yes=yes, lock_wait_s=lock_wait_s)
             except StoreDamaged:
                 host.check_not_damaged()
                 raise
@@ -134,15 +138,13 @@ def _recover_directory(data: Path, also: Sequence[Path], *, yes: bool) -> int:
         raise Failure(str(error)) from None
     except OSError as error:
         raise Failure(f"cannot recover {data}: {error}; fix that, and run `quorate recover` again") from None
-    if incarnation is None:
+    if not is_recovered:
         notice("nothing was changed")
         return FAILED
     for path in stores_set_aside(data):
         notice(f"a store is set aside in {path}: Quorate neither uses nor deletes it")
-    notice(f"{_LOST_GRANTS}: start the node only once your longest session timeout has passed")
     notice(
-        f"{host.name} is the whole cluster now, in incarnation {incarnation}: start it as before, and "
-        "add nodes with `quorate serve --join`"
+        f"{host.name} is the whole cluster now: start it as before, and add nodes with `quorate serve --join`"
     )
     return DONE
 
@@ -250,20 +252,16 @@ def _further(*directories: Path) -> list[Path]:
     return [path for data in directories for path in further_with_data(data)]
 
 
-def _recover_database(url: str, schema: str, *, yes: bool) -> int:
+def _recover_database(url: str, schema: str, *, yes: bool, lock_wait_s: float | None) -> int:
     from quorate.ops.backups import databases
 
     def is_confirmed() -> bool:
-        notice(
-            f"{_LOST_GRANTS}: go on only if your longest session timeout has passed since the outage began"
-        )
         return yes or _confirmed("Go on without the later writes?")
 
-    incarnation = databases.recover(url, schema, is_confirmed)
-    if incarnation is None:
+    if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s):
         notice("nothing was changed")
         return FAILED
-    notice(f"the cluster is in incarnation {incarnation} now; its processes go on, or can be started")
+    notice(f"the cluster in the schema {schema} is recovered; its processes go on, or can be started")
     return DONE
 
 
@@ -285,7 +283,7 @@ def _opened(path: Path, name: str = "") -> Iterator[_Open]:
         try:
             directory = StoreDirectory.open(path, name or node_of(path), recovers=True)
             opened.callback(directory.close)
-            store = opened.enter_context(closing(RocksStore.open(directory)))
+            store = opened.enter_context(closing(RocksStore.open(directory, OFFLINE)))
         except NoStoreFile as error:
             raise _Damaged(str(error)) from None
         except StoreDamaged:
@@ -296,8 +294,8 @@ def _opened(path: Path, name: str = "") -> Iterator[_Open]:
         yield directory, store
 
 
-def _recover(host: _Host, *, yes: bool) -> int | None:
-    """Returns the cluster's new incarnation, or None if the user refuses."""
+def _recover(host: _Host, *, yes: bool, lock_wait_s: float | None) -> bool:
+    """Returns False if the user refuses."""
     survivor = host.survivor()
     if survivor.earlier and not (host.first and host.first[0].is_unfinished):
         raise Failure(
@@ -310,28 +308,30 @@ def _recover(host: _Host, *, yes: bool) -> int | None:
     for path in ([] if host.first else [host.data]) + host.unusable:
         notice(f"the store in {path} is damaged or gone: the recovery sets aside what is left of it")
     if not yes and not _confirmed(f"Make {host.name} the whole cluster, and give up the others for good?"):
-        return None
+        return False
+    locks = OldLocks(lock_wait_s)
     _check_room(host.data, [other for other, _ in host.others.values()])
     if host.first is None:
         directory, store = host.replace_first()
         survivor = host.survivor()
     else:
         directory, store = host.first
-    now_s = int(time.time())
-    cluster_id = successor_id(survivor.state.shard_map.cluster_id, now_s * 1000)
+    now_s = time.time()
+    cluster_id = successor_id(survivor.state.shard_map.cluster_id, int(now_s * 1000))
     directory.mark_unfinished()
     directory.raise_level(LEVEL)
-    incarnation = survivor.recover(cluster_id, now_s)
+    survivor.recover(cluster_id, now_s)
     store.sync()
     if directory.founding is None:
         [system] = [one.identity for one in store.replicas() if one.identity.group == SYSTEM_GROUP]
         directory.record_admission(sole_admission(cluster_id, survivor.info, system.replica))
     else:
         record_recovered_cluster(directory.path, cluster_id)
+    locks.outlast(survivor.lease_ms)
     # Before the end: `serve` must not start the further processes as members of the previous cluster.
     host.retire_further(survivor.earlier)
     directory.mark_finished()
-    return incarnation
+    return True
 
 
 def _describe(survivor: Survivor, survivors: Mapping[str, str]) -> None:

@@ -55,6 +55,8 @@ _RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
 async def map_(*, ranges: Flag = False, common: CommonOptions = DEFAULTS) -> int:
     """List the groups with their share of the 16,384 slots, their leaders and their replicas.
 
+    The answering node may not know the leader of a group without a replica there: `quorate group ls` asks.
+
     Parameters
     ----------
     ranges

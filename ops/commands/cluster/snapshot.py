@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from quorate.ops.backups.archive import BackupDamaged
-from quorate.ops.cli.arguments import Destination, Directory, FormatOption, Positive, Target
+from quorate.ops.cli.arguments import Destination, Directory, FormatOption, Positive, SecondsOrZero, Target
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, waiting
 from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import Answer, Row, write_result
@@ -31,7 +31,8 @@ from quorate.ops.cli.program import App
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.columns import moment
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
-from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name
+from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name, etcd_flags
+from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS, with_schema
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
 if TYPE_CHECKING:
@@ -71,9 +72,11 @@ async def save(
     from quorate.ops.backups.saving import save as save_backup  # loads a part of the node
 
     async with waiting(common) as client:
-        with Progress("steps", guesses=False) as progress:
+        with Progress("groups saved", guesses=False) as progress:
             try:
-                saved = await save_backup(client, target, keep=keep, tell=progress.doing)
+                saved = await save_backup(
+                    client, target, keep=keep, tell=lambda step: progress.reached(*step)
+                )
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
                 if isinstance(error, PermissionError) and error.filename:
@@ -123,6 +126,7 @@ def restore(
     groups: Positive | None = None,
     replicas: Positive | None = None,
     ordering: OrderingName | None = None,
+    lock_wait: SecondsOrZero | None = None,
 ) -> int:
     """Create a new cluster from a backup: in its first node's data directory, or in a database.
 
@@ -149,6 +153,9 @@ def restore(
         Replicas of each group, once there are enough nodes. Default: as in the backup.
     ordering
         The protocol of the data groups: raft or nopaxos. Default: as in the backup.
+    lock_wait
+        The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
+        none holds any. Default: the longest session timeout in the data, or lease of up to 5m; at least 10s.
     """
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import restore as restore_backup
@@ -165,19 +172,19 @@ def restore(
                 raise UsageError("--name is missing: name the node that gets the directory")
             check_node_name(name)
             wishes = Wishes(groups, replicas, ordering)
-            summary, restored = restore_backup(newest(source), place, name, wishes)
-            flags = f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
-            start = f"the node with `quorate serve {flags}`"
+            summary, restored = restore_backup(newest(source), place, name, wishes, lock_wait_s=lock_wait)
+            who, flags = "the node", f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
         else:
             from quorate.ops.backups import databases
 
-            summary, restored = databases.restore(newest(source), *place, groups)
-            start = "its processes with `quorate serve --database URL --listen HOST:PORT`"
+            summary, restored = databases.restore(newest(source), *place, groups, lock_wait_s=lock_wait)
+            who, flags = "its processes", with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", place[1])
     except BackupDamaged as error:
         raise Failure(f"{error}; nothing was restored") from None
+    flags += etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))
     notice(
-        f"restored {_line(summary)}; {restored.sessions} sessions ended; start {start}, and if the "
-        "cluster used TLS with --tls-ca, --tls-cert and --tls-key"
+        f"restored {_line(summary)}; {restored.sessions} sessions ended; start {who} with `quorate serve "
+        f"{flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
     if restored.tokens:
         notice(

@@ -216,7 +216,7 @@ def check_replicas(status: FullStatus) -> None:
         raise Failure(f"{text}; stop no node now", UNAVAILABLE)
     # Waiting cannot change this, so a script that restarts such a cluster must not wait for ever.
     if (fragile := status["led"].get("fragile")) and "database" not in status:
-        notice(f"group {_named(fragile)} has fewer than 3 copies: its calls wait while one is stopped")
+        notice(f"fewer than 3 copies of group {_named(fragile)}: calls wait while one is stopped")
 
 
 def compare(hashes: Sequence[Hash]) -> list[Row]:

@@ -119,8 +119,16 @@ def recover(directory: Directory, /) -> int:
 async def _switch(common: CommonOptions, wanted: bool) -> int:
     async with changing(common) as client:
         answer = await administer(client, "access-switch", wanted)
-        saves = wanted and common.credentials() is None and (await client.status()).get("backup") is not None
-    if saves:  # With TLS, a node shows its certificate.
+        status = await client.status() if wanted else None
+    if status is None:
+        return await write_result(common.write, Answer(answer))
+    if away := ", ".join(node["name"] for node in status["nodes"] if not node["connected"]):
+        notice(
+            f"not connected: {away}; such a node may serve every client until it reaches another node, so "
+            "reconnect it, or keep it stopped"
+        )
+    # With TLS, a node shows its certificate.
+    if common.credentials() is None and status.get("backup") is not None:
         notice(
             "scheduled backups need an administrator's token now: "
             "set QUORATE_TOKEN_FILE and QUORATE_PLAINTEXT_TOKEN=1 for each node"

@@ -21,6 +21,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from celery import schedules
 
 from quorate.ops.integrations.clients import Shared, check_options, check_seconds, is_cluster_url
+from quorate.primitives.wire.codec import as_builtins
 from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
 SENDER: Final = "sender"
@@ -62,7 +63,7 @@ class Periodic:
             minute, hour, day, month, weekday = self.cron.split()
             table = schedules.crontab(minute, hour, weekday, day, month, app=app)
         except (AttributeError, ValueError, schedules.ParseException) as error:
-            remedy = "give minute, hour, day, month and weekday, as in '0 4 * * *'"
+            remedy = "give minute, hour, day, month and weekday (0 to 6), as in '0 4 * * *'"
             raise ValueError(f"cron is {self.cron!r} ({error}); {remedy}") from None
         if self.timezone is not None:
             try:
@@ -177,9 +178,10 @@ class Timetable:
     ) -> None:
         """Adds or replaces an entry. It takes the place of an entry of that name in ``beat_schedule``.
 
-        Give either ``every``, in seconds, or ``cron``, five fields as in a crontab file. ``timezone`` is that
-        of ``cron``, by default the app's. ``options`` are those of ``apply_async``. A replaced entry keeps
-        its last run. Raises ValueError for an invalid field, and TypeError for what a map cannot store.
+        Give either ``every``, in seconds, or ``cron``, five fields as in a crontab file, where Sunday is only
+        0 or ``sun``. ``timezone`` is that of ``cron``, by default the app's. ``options`` are those of
+        ``apply_async``. A replaced entry keeps its last run. Raises ValueError for an invalid field, and
+        TypeError for what a map cannot store.
         """
         check_name(name)
         if isinstance(args, str | bytes):
@@ -195,7 +197,8 @@ class Timetable:
             options=dict(options or {}),
         )
         entry.schedule(self._app)
-        self._shared.call(lambda stored: stored.entries.put(name, asdict(entry), timeout=self._timeout))
+        value = as_builtins(asdict(entry))  # The map's own error would advise a type, which it cannot have.
+        self._shared.call(lambda stored: stored.entries.put(name, value, timeout=self._timeout))
 
     def remove(self, name: str) -> bool:
         """Removes an entry that a program has put, and its last run. Returns whether there was one."""

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from collections import Counter as Tally
 from collections.abc import AsyncIterator, Iterable, Mapping
-from functools import partial
 from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import (
-    LINEARIZABLE,
-    ClientPort,
-    ReadLevel,
-    check_int64,
-    partitioning,
-    together,
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, partitioning
+from quorate.primitives.handles.many import (
+    Merge,
+    Walk,
+    by_partition,
+    everywhere,
+    fetch_many,
+    head,
+    query_all,
+    several,
 )
-from quorate.primitives.handles.many import Merge, Walk, everywhere, fetch_many, head, query_all, several
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -174,8 +175,7 @@ class CounterMap(KeyedHandle):
                 await self._port.command(self._ref, Op.ADD_MANY, args, partition=partition)
                 start += len(page)
 
-        spread = await self._port.spread(self._ref, encoded, create=True) if encoded else None
-        await together([partial(send, *part) for part in spread or ()])
+        await by_partition(self._port, self._ref, encoded, send, create=True)
 
     async def discard(self, key: Key, n: int = 1) -> int:
         """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the

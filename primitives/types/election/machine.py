@@ -24,7 +24,7 @@ from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.wire.operations import Body, Bytes, Number, Operation, Operations, Space
 from quorate.primitives.wire.pages import encode_page
-from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.records import U64, Type
 
 DATA_BYTES_MAX: Final = 64 * 1024
 """The size of a candidate's encoded data."""
@@ -265,7 +265,7 @@ _ARRANGEMENTS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
 class ElectionMachine(Machine):
     """The replicated half of :class:`Election`."""
 
-    TYPE = 22
+    TYPE = Type.ELECTION
     NAME = "election"
     HOLDS_ONLY = True
     IDLE_MS = HISTORY_AGE_MS  # Watches may resume from a position for this long.

@@ -87,8 +87,8 @@ class Etcd(WatchedHandle):
     Keys and values that are given as text are encoded as UTF-8.
 
     Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
-    a restore from a backup, and if the key space is deleted and created again, the revisions continue at
-    least 1,000,000,000 higher.
+    a restore from a backup, and if the key space is deleted and created again, the revisions skip far
+    ahead.
 
     Programs that need no compatibility with etcd are better served by :class:`~quorate.Kv`. Every call waits
     for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect

@@ -51,6 +51,11 @@ def _find(view: View, lease: bytes) -> tuple[int, int, bytes] | None:
     return ttl_s, deadline_ms, timer
 
 
+def ttl_ms_of(row: bytes) -> int:
+    """The time to live in a row of ``LEASES``."""
+    return 1000 * int(_LEASE.unpack_from(row)[0])
+
+
 def exists(view: View, number: int) -> bool:
     """Returns whether the lease has not ended."""
     return _find(view, _ID.pack(number)) is not None

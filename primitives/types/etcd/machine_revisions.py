@@ -25,10 +25,14 @@ from quorate.primitives.replicated.machine import Context, View
 from quorate.primitives.replicated.versions import META
 from quorate.primitives.types.etcd.wire import Refusal, Refused
 from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.succession import after_loss
 
 RUNS: Final = 8
 """By the last revision of a run, 8 bytes: the group's revision at which that one took effect."""
 SKIPPED: Final = 1_000_000_000
+_SLOWER: Final = 64
+"""After a loss, revisions go on from the group's, which come from the clock, divided by this. That is still
+131,072 a second, and keeps them within the 14 digits that Lua's cjson writes, until 2048."""
 FIRST: Final = 1
 GRACE_MS: Final = 5000
 """How long a compaction keeps what it will remove, in log time."""
@@ -232,16 +236,10 @@ def following(revision: int) -> bytes:
     return U64.pack(revision + SKIPPED)
 
 
-def _after_loss(revision: int, at: int) -> int:
-    """The revision that follows lost ones. ``at`` is the group's, which comes from the clock then. A fixed
-    skip alone would repeat the revisions of an earlier restore."""
-    return max(revision + SKIPPED, at)
-
-
 def raised(remains: bytes, at: int) -> bytes:
     """Returns what :func:`following` did, for a cluster that has lost revisions. ``at`` is as for
     :func:`restored`."""
-    return U64.pack(_after_loss(U64.unpack(remains)[0], at))
+    return U64.pack(after_loss(U64.unpack(remains)[0], at // _SLOWER, SKIPPED))
 
 
 def begin(ctx: Context, revision: int) -> None:
@@ -252,6 +250,6 @@ def begin(ctx: Context, revision: int) -> None:
 
 def restored(row: bytes | None, at: int) -> bytes:
     """Returns the row ``STATE`` of a cluster that has lost revisions. ``at``: the group's revision from which
-    it goes on."""
-    revision = _after_loss(FIRST if row is None else int(_PRESENT.unpack(row)[0]), at)
+    it goes on, which comes from the clock."""
+    revision = after_loss(FIRST if row is None else int(_PRESENT.unpack(row)[0]), at // _SLOWER, SKIPPED)
     return _PRESENT.pack(revision, at, revision)

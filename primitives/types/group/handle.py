@@ -271,7 +271,8 @@ class Group(WatchedHandle, Generic[V, M, R]):
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
         once.
 
-        A cancelled call leaves no member behind, which may take up to a second.
+        A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk,
+        only a lost member can join, with metadata that is no larger.
         """
         not_in_transactions(self._port, "it may wait for the id: use try_join()")
         encoded = _encode(self._codec, metadata, "metadata")

@@ -495,6 +495,16 @@ def _value(
     )
 
 
+class _Join(Operation):
+    """Without space, only a lost member can come back, with metadata that is no larger."""
+
+    __slots__ = ()
+
+    def head_bytes(self, args: list[Any]) -> int:
+        """See :meth:`Operation.head_bytes`."""
+        return SHOWN.size + len(args[0])
+
+
 class GroupMachine(Machine):
     """The replicated half of :class:`Group`."""
 
@@ -502,11 +512,14 @@ class GroupMachine(Machine):
     NAME = "group"
     OPERATIONS = Operations(
         {
-            Op.JOIN: _value(
+            Op.JOIN: _Join(
                 "JOIN",
                 KEY,
                 Number("grace", 0, TTL_MS_MAX),
+                body=Body.VALUE,
+                body_bytes_max=DATA_BYTES_MAX,
                 space=Space.NEEDED,
+                replaces=QueryOp.GET,
                 doc="`grace` is in ms. Body: metadata",
                 answer="token u64. CONDITION: a living session has that member",
             ),

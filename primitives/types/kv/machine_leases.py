@@ -36,6 +36,11 @@ _END: Final = b"\x03"
 _REMOVE: Final = b"\x04"
 
 
+def ttl_ms_of(row: bytes) -> int:
+    """The time to live in a row of ``LEASES``; 0 if the lease ends with a session."""
+    return int(_LEASE.unpack_from(row)[1])
+
+
 def exists(view: View, lease: int) -> bool:
     """Returns whether the lease has not ended."""
     return view.view(LEASES).get(U64.pack(lease)) is not None

@@ -89,7 +89,8 @@ class List(PinnedHandle[V]):
 
     async def extend(self, values: Iterable[V]) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect."""
+        the call fails, the first commands may have taken effect. In Python, a text means its
+        characters."""
         encoded = await encode_all(self._port, self._codec.encode, values)
         for part in in_commands(self._port, encoded, INSERT_MANY_MAX):
             await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))

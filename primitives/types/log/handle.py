@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -18,18 +18,19 @@ from quorate.primitives.errors import (
     SessionLost,
     WatchOverflow,
 )
-from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
+from quorate.primitives.handles.callers import current_callers
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64, has_event_loop
 from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.many import Walk, encode_all, in_commands, several
+from quorate.primitives.handles.many import Source, Walk, encode_all, in_commands, several
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
+from quorate.primitives.runtime.frames import has_returned
 from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
 from quorate.primitives.wire.codec import check_name
 from quorate.primitives.wire.durations import to_ms
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
@@ -38,6 +39,8 @@ from quorate.primitives.wire.together import shown_name
 
 SAVE_EVERY: Final = 100
 """A busy consumer saves its position after this many entries."""
+HELD_BACK_MAX: Final = 1000
+"""A consumer warns when it is this far ahead of an unfinished entry."""
 
 
 class EntriesMissed(QuorateError):
@@ -97,36 +100,17 @@ def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
 class _Pages(AsyncIterator[LogEntry]):
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
-    __slots__ = (
-        "_cluster",
-        "_codec",
-        "_follows",
-        "_level",
-        "_may_skip",
-        "_port",
-        "_primitive",
-        "_ref",
-        "_rows",
-        "_turning",
-        "is_missing",
-        "next",
-    )
+    __slots__ = ("_cluster", "_follows", "_log", "_may_skip", "_rows", "_source", "_turning", "next")
 
     def __init__(
-        self, log: Log, start: int, level: ReadLevel, *, may_skip: bool, follows: bool = False
+        self, log: Log, source: Source, start: int, *, may_skip: bool, follows: bool = False
     ) -> None:
         """``follows``: notices if the cluster is restored from a backup, which has fewer entries. New ones
         then get the indexes of those that were lost."""
         self._follows: Final = follows
         self._cluster = b""
-        self._primitive: PrimitiveId | None = None
-        """The log that the indexes belong to. Another one of the same name counts from 0 again."""
-        self.is_missing = False
-        """Whether the last query found no log."""
-        self._port: Final = log._port
-        self._ref: Final = log._ref
-        self._codec: Final = log._codec
-        self._level: Final = level
+        self._log: Final = log
+        self._source: Final = source
         self._may_skip = may_skip
         """Whether entries may be missing before the next one: those before the log's beginning."""
         self._rows: deque[tuple[bytes, bytes]] = deque()
@@ -149,57 +133,62 @@ class _Pages(AsyncIterator[LogEntry]):
         if not self._rows:
             return None
         index, row = self._rows.popleft()
-        value, revision = _listed(self._codec, index, row)
+        value, revision = _listed(self._log._codec, index, row)
         self.next = _number(index) + 1
         return LogEntry(self.next - 1, value, revision)
 
-    async def _turn(self) -> None:
-        """Reads the next page."""
-        answer = await self.ask(QueryOp.READ, [self.next, PAGE_ROWS_MAX])
+    async def _turn(self) -> bool:
+        """Reads the next page. Returns False if the log does not exist."""
+        answer = await self._checked(self._source.query(QueryOp.READ, [self.next, PAGE_ROWS_MAX]))
         if answer is None:
-            return
+            return False
         first = _number(answer.result[: U64.size])
         missed, self.next = first - self.next, max(first, self.next)
         if missed > 0 and not self._may_skip:
-            text = (
-                f"{missed} entries of the log {shown_name(self._ref.name)} were removed before they were read"
-            )
+            name = shown_name(self._log._ref.name)
+            text = f"{missed} entries of the log {name} were removed before they were read"
             raise EntriesMissed(text, missed, first)
         self._may_skip = False
         self._rows.extend(decode_page(answer.result[2 * U64.size :])[0])
+        return True
 
-    async def ask(self, op: int, args: list[Any]) -> Answer | None:
-        """Sends a query, and checks which log has answered."""
-        answer = await self._port.query(self._ref, op, args, read=self._level)
-        self.is_missing = answer is None
+    async def save(self, consumer: bytes, index: int) -> None:
+        """Saves a position in the log that the entries are from, and in no other."""
+        await self._checked(self._log._port.command(self._source.ref, Op.SAVE, [consumer, index, False]))
+
+    async def _checked(self, call: Awaitable[Answer | None]) -> Answer | None:
+        """Returns the answer of a call, unless it comes from another cluster than the ones before."""
+        try:
+            answer = await call
+        except Deleted:
+            await self.check_cluster()  # The backup may not have had the log.
+            raise
         if answer is not None:
-            await self.check_log()
+            await self.check_cluster()
         return answer
 
-    async def check_log(self) -> None:
-        """Raises an error if the last call has reached another log than the ones before."""
-        position = await self._port.position(self._ref)
+    async def check_cluster(self) -> None:
+        """Raises an error if the cluster was restored since the last check."""
+        position = await self._log.position() if self._follows else None
         if position is not None:
-            if self._follows and self._cluster and position.cluster != self._cluster:
+            if self._cluster and position.cluster != self._cluster:
                 raise _Restored(
                     "the cluster was restored from a backup, or recovered: entries of the log"
-                    f" {shown_name(self._ref.name)} that were read may be lost, and new ones have their"
+                    f" {shown_name(self._log._ref.name)} that were read may be lost, and new ones have their"
                     " indexes; read it anew"
                 )
-            if self._primitive is not None and position.primitive != self._primitive:
-                raise Deleted(f"the log {shown_name(self._ref.name)} was deleted while it was read")
-            self._cluster, self._primitive, self.is_missing = position.cluster, position.primitive, False
+            self._cluster = position.cluster
 
     async def wait(self) -> None:
         """Waits for an entry behind the end."""
         with suppress(Compacted, WatchOverflow):  # The next page has the entries.
-            async with self._port.watch(self._ref) as events:
-                await self._turn()  # What was appended before the watch began.
+            async with self._log._port.watch(self._log._ref) as events:
+                exists = await self._turn()  # What was appended before the watch began.
                 if self._rows:
                     return
                 event: StreamEvent | None = await events.next()
-                if self.is_missing:
-                    await self.ask(QueryOp.INFO, [])
+                if not exists:  # The event is of a new log, which must be the first one that this reads.
+                    await self._checked(self._source.query(QueryOp.INFO, []))
                 expected = self.next
                 while event is not None:
                     if event.kind == EventKind.PUT and _number(event.key) == expected:
@@ -212,11 +201,11 @@ class _Following(AsyncIterator[LogEntry]):
     """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
     share it: each entry goes to one.
 
-    For a ``consumer``, the start is its saved position, and asking for the next entry means that it is done
-    with the last one.
+    For a ``consumer``, the start is its saved position. A task or thread that asks for the next entry is done
+    with its last one.
     """
 
-    __slots__ = ("_consumer", "_log", "_pages", "_saved", "_start", "_turning")
+    __slots__ = ("_consumer", "_has_warned", "_log", "_pages", "_saved", "_start", "_turning", "in_work")
 
     MAY_WAIT: Final = False
     """Blocking clients take no entry in advance, since that says that the last one is done."""
@@ -229,16 +218,26 @@ class _Following(AsyncIterator[LogEntry]):
         self._pages: _Pages | None = None
         self._saved = 0
         self._turning: Final = Turns()
+        self.in_work: Final[dict[Any, LogEntry] | None] = None if consumer is None else {}
+        """The last entry of each task or thread, until it asks again. Blocking clients add to it."""
+        self._has_warned = False
 
     async def __anext__(self) -> LogEntry:
         """Waits for the next entry. Raises EntriesMissed if it was removed."""
+        if self.in_work is None:
+            return await self._take()
+        caller = current_callers()[-1] if has_event_loop() else None
+        self.in_work.pop(caller, None)
+        entry = self.in_work[caller] = await self._take()
+        return entry
+
+    async def _take(self) -> LogEntry:
         async with self._turning:
             while True:
-                pages = self._pages
-                if pages is None:
-                    pages = self._pages = await self._begin()
                 try:
-                    return await self._next(pages)
+                    if self._pages is None:
+                        self._pages = await self._begin()
+                    return await self._next(self._pages)
                 except _Restored:
                     self._pages = None
                     if self._consumer is None:
@@ -249,50 +248,78 @@ class _Following(AsyncIterator[LogEntry]):
 
     async def _next(self, pages: _Pages) -> LogEntry:
         try:
-            if self._consumer is not None and pages.next - self._saved >= SAVE_EVERY:
-                await pages.ask(QueryOp.INFO, [])  # The log may have been deleted since the last page.
-                await self._save(pages, pages.next)
+            await self._save(pages, SAVE_EVERY)
             while (entry := await pages.step()) is None:
-                await self._save(pages, pages.next)
+                await self._save(pages)
                 await pages.wait()
-        except EntriesMissed as missed:
-            await self._save(pages, missed.first)
+        except EntriesMissed:
+            await self._save(pages)
             raise
         return entry
 
     async def _begin(self) -> _Pages:
-        log, start, is_new = self._log, self._start, True
-        if self._consumer is not None:
-            saved = await log._position(self._consumer, LINEARIZABLE)
-            if saved is not None:
-                end = (await log.info(read=LINEARIZABLE)).next
-                if saved > end:  # Saved by a program that did not know yet that the cluster was restored.
-                    await log._save(self._consumer, end, back=True)
-                start = self._saved = min(saved, end)
-                is_new = False
-        if start is None:
-            start = (await log.info(read=LINEARIZABLE)).next
-        if self._consumer is not None and is_new:
-            start = max(start, (await log.info(read=LINEARIZABLE)).first)
-            await log._save(self._consumer, start)
-            self._saved = start
-        is_reader = self._consumer is None
-        pages = _Pages(log, start, LINEARIZABLE, may_skip=is_reader, follows=True)
-        if not is_reader or self._start is None:  # The start came from the log.
-            await pages.check_log()
+        log, start, consumer = self._log, self._start, self._consumer
+        source = Source(log._port, log._ref, LINEARIZABLE)
+        if consumer is not None:
+            saved = _saved(await source.query(QueryOp.POSITION, [consumer]))
+            info = _info(await source.query(QueryOp.INFO, []))
+            start = self._saved = max(start or 0, info.first) if saved is None else min(saved, info.next)
+            # A position past the end was saved by a program that did not know yet of a restore.
+            if start != saved:
+                await log._port.command(source.ref, Op.SAVE, [consumer, start, saved is not None])
+        elif start is None:
+            start = _info(await source.query(QueryOp.INFO, [])).next
+        if self.in_work is not None:
+            self.in_work.clear()  # Their indexes are those of another log or cluster.
+        pages = _Pages(log, source, start, may_skip=consumer is None, follows=True)
+        if source.ref.only is not None:  # The start came from the log.
+            await pages.check_cluster()
         return pages
 
-    async def _save(self, pages: _Pages, index: int) -> None:
-        if self._consumer is None or index <= self._saved or pages.is_missing:
+    async def _save(self, pages: _Pages, least: int = 1) -> None:
+        """Saves a consumer's position if that has advanced by at least so many entries."""
+        if self._consumer is None or pages.next - self._saved < least:
             return
-        with suppress(SessionLost):  # Perhaps it is not saved. The next time includes it.
-            await self._log._save(self._consumer, index)
-            self._saved = index
-        try:
-            await pages.check_log()
-        except Deleted:  # A command goes to the name, so it has reached the next log.
-            await self._log._save(self._consumer, 0, back=True)
-            raise
+        index = self._first_unfinished(pages.next)
+        if index - self._saved >= least:
+            with suppress(SessionLost):  # Perhaps it is not saved. The next time includes it.
+                await pages.save(self._consumer, index)
+                self._saved = index
+
+    def _first_unfinished(self, index: int) -> int:
+        """Returns the index of the first entry that a task or thread works on, or else ``index``."""
+        first, in_work = index, self.in_work or {}
+        for caller, entry in in_work.copy().items():  # Other threads change it.
+            if has_returned(caller):  # As after ``create_task(anext(entries))``.
+                del in_work[caller]
+            else:
+                first = min(first, entry.index)
+        if index - first >= HELD_BACK_MAX and not self._has_warned:
+            self._has_warned = True
+            self._log._port._warn(
+                f"a consumer of the log {shown_name(self._log._ref.name)} cannot save a position past the"
+                f" entry {first}: the task or thread that got it has not asked for another. If the entry is"
+                " done, use save()"
+            )
+        return first
+
+
+def _saved(answer: Answer | None) -> int | None:
+    return None if answer is None or answer.code != Code.OK else _number(answer.result)
+
+
+def _info(answer: Answer | None) -> LogInfo:
+    if answer is None:
+        return LogInfo()
+    first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
+    return LogInfo(
+        first,
+        next,
+        size,
+        max_entries=entries_max or None,
+        max_bytes=bytes_max or None,
+        max_age=age_ms / 1000 or None,
+    )
 
 
 def _events(codec: Codec) -> EventShape:
@@ -376,7 +403,8 @@ class Log(PinnedHandle[V]):
         """Iterates over the entries from the index ``from_`` to the end, with ``async for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
         meanwhile, and Deleted if the log is deleted and written again."""
-        return _Pages(self, _check_index(from_), read or self._read, may_skip=True)
+        source = Source(self._port, self._ref, read or self._read)
+        return _Pages(self, source, _check_index(from_), may_skip=True)
 
     def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
         """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it
@@ -397,26 +425,23 @@ class Log(PinnedHandle[V]):
         :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
         two of them both get every entry.
 
+        In Python, tasks or threads may share the iterator, and the saved position stays before each entry
+        until the one that got it asks again.
+
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
         return _Following(self, _check_index(from_), _consumer(consumer))
 
-    async def _save(self, consumer: bytes, index: int, *, back: bool = False) -> None:
-        await self._port.command(self._ref, Op.SAVE, [consumer, index, back])
-
     async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
         """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-        ``back`` is true: then the consumer gets entries again."""
-        await self._save(_consumer(consumer), _check_index(next), back=back)
+        ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this."""
+        await self._port.command(self._ref, Op.SAVE, [_consumer(consumer), _check_index(next), back])
 
     async def saved(self, consumer: str, *, read: ReadLevel | None = None) -> int | None:
         """Returns the saved position of a consumer, or None if there is no such consumer."""
-        return await self._position(_consumer(consumer), read or self._read)
-
-    async def _position(self, consumer: bytes, read: ReadLevel) -> int | None:
-        answer = await self._port.query(self._ref, QueryOp.POSITION, [consumer], read=read)
-        return None if answer is None or answer.code != Code.OK else _number(answer.result)
+        args = [_consumer(consumer)]
+        return _saved(await self._port.query(self._ref, QueryOp.POSITION, args, read=read or self._read))
 
     def consumers(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, int]]:
         """Iterates over the names of all consumers and their saved positions, with ``async for``."""
@@ -453,18 +478,7 @@ class Log(PinnedHandle[V]):
 
     async def info(self, *, read: ReadLevel | None = None) -> LogInfo:
         """Returns where the log begins and ends, its size and its limits."""
-        answer = await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read)
-        if answer is None:
-            return LogInfo()
-        first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
-        return LogInfo(
-            first,
-            next,
-            size,
-            max_entries=entries_max or None,
-            max_bytes=bytes_max or None,
-            max_age=age_ms / 1000 or None,
-        )
+        return _info(await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries."""

@@ -71,7 +71,7 @@ INFO: Final = struct.Struct(">QQQQQQ")
 _STATE_TABLE: Final = 0
 _ENTRIES: Final = 1
 """Index, 8 bytes → ``_ENTRY``."""
-_CONSUMERS: Final = 2
+CONSUMERS: Final = 2
 """Name → the next index that the consumer wants, 8 bytes."""
 
 _STATE: Final = struct.Struct(">QQQQQQQ?16s")
@@ -219,7 +219,7 @@ def _save_position(ctx: Context, args: list[Any], body: bytes) -> Result:
         return BAD_ARGS
     if type(args[2]) is not bool:
         return BAD_ARGS
-    consumers = ctx.table(_CONSUMERS)
+    consumers = ctx.table(CONSUMERS)
     position, before = U64.pack(args[1]), consumers.get(args[0])
     if before is None or args[2] or position > before:
         consumers.put(args[0], position)
@@ -229,7 +229,7 @@ def _save_position(ctx: Context, args: list[Any], body: bytes) -> Result:
 def _forget(ctx: Context, args: list[Any], body: bytes) -> Result:
     if body or len(args) != 1 or not _is_name(args[0]):
         return BAD_ARGS
-    consumers = ctx.table(_CONSUMERS)
+    consumers = ctx.table(CONSUMERS)
     if consumers.get(args[0]) is None:
         return CONDITION
     consumers.delete(args[0])
@@ -285,7 +285,7 @@ def _consumers(view: View, args: list[Any]) -> Result:
     if not asks_page(args) or type(args[0]) is not bytes:
         return BAD_ARGS
     after, rows_max, values = args
-    rows = view.view(_CONSUMERS).scan(after + b"\x00" if after else b"")
+    rows = view.view(CONSUMERS).scan(after + b"\x00" if after else b"")
     found = ((name, position if values else b"") for name, position in rows)
     return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
 
@@ -329,6 +329,7 @@ class LogMachine(Machine):
                 _INDEX,
                 Boolean("back"),
                 space=Space.NEEDED,
+                replaces=QueryOp.POSITION,
                 doc="The index that a consumer wants next; it falls only if `back` is true",
             ),
             Op.FORGET: Operation(
@@ -396,7 +397,7 @@ class LogMachine(Machine):
         if op == QueryOp.POSITION:
             if len(args) != 1 or not _is_name(args[0]):
                 return BAD_ARGS
-            position = view.view(_CONSUMERS).get(args[0])
+            position = view.view(CONSUMERS).get(args[0])
             return CONDITION if position is None else (Code.OK, position)
         if op != QueryOp.INFO:
             return _BAD_OP

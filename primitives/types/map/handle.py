@@ -504,7 +504,7 @@ class Map(KeyedHandle[V]):
 
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read atomically."""
+        of one partition is read atomically. In Python, a text means its characters."""
         names = list(dict.fromkeys(keys))
         encoded = [encode_key(name) for name in names]
         contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)

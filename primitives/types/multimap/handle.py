@@ -12,6 +12,7 @@ from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning
 from quorate.primitives.handles.items import Paged
 from quorate.primitives.handles.many import (
+    Source,
     Walk,
     encode_all,
     everywhere,
@@ -55,17 +56,15 @@ def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, bytes]:
 class _Values(Paged[Any]):
     """Iterates over the values of one key."""
 
-    __slots__ = ("_after", "_data", "_made", "_more", "_port", "_read", "_ref")
+    __slots__ = ("_after", "_data", "_made", "_more", "_source")
 
     def __init__(
         self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel, made: Callable[[bytes], Any]
     ) -> None:
         super().__init__()
         self._made: Final = made
-        self._port: Final = port
-        self._ref: Final = ref
+        self._source: Final = Source(port, ref, read)
         self._data: Final = data
-        self._read: Final = read
         self._after = b""
         self._more = True
 
@@ -76,7 +75,7 @@ class _Values(Paged[Any]):
         if not self._more:
             raise StopAsyncIteration
         args = [self._data, self._after, PAGE_ROWS_MAX]
-        answer = await self._port.query(self._ref, QueryOp.VALUES, args, key=self._data, read=self._read)
+        answer = await self._source.query(QueryOp.VALUES, args, key=self._data)
         rows, self._more = ([], False) if answer is None else decode_page(answer.result)
         self._rows.extend(rows)
         self._after = rows[-1][0] if rows else b""

@@ -115,7 +115,8 @@ class Queue(WatchedHandle, Generic[V]):
     async def offer_many(self, values: Iterable[V]) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its ``offered``
-        says how many elements were appended before."""
+        says how many elements were appended before. In Python, a text means its characters, and a dict its
+        keys."""
         encoded = await encode_all(self._port, self._codec.encode, values)
         offered = 0
         for part in in_commands(self._port, encoded, OFFER_MANY_MAX):

@@ -10,7 +10,7 @@ from typing import Any
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning, together
-from quorate.primitives.handles.many import Walk, everywhere, head, query_all
+from quorate.primitives.handles.many import Walk, by_partition, everywhere, head, query_all, until_current
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -107,7 +107,8 @@ class Set(KeyedHandle):
 
     async def add_all(self, elements: Iterable[Key], *, ttl: float | None = None) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
-        elements of one partition and is atomic. If the call fails, some elements may have been added."""
+        elements of one partition and is atomic. If the call fails, some elements may have been added.
+        In Python, a text means its characters, here and in the other calls on several elements."""
         return await self._many(Op.ADD_ALL, elements, [to_ttl_ms(ttl)], create=True)
 
     async def discard_all(self, elements: Iterable[Key]) -> int:
@@ -118,8 +119,11 @@ class Set(KeyedHandle):
     async def retain_all(self, elements: Iterable[Key]) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-        fails, some elements may have been removed."""
-        encoded = _encoded(elements)
+        fails, some elements may have been removed. In Python, a text means its characters: to keep one
+        text, pass a list with it."""
+        return await until_current(self._ref, partial(self._retain_all, _encoded(elements)))
+
+    async def _retain_all(self, encoded: list[bytes]) -> int:
         partitions = await self._port.partitions(self._ref)
         if partitions is None:
             return 0
@@ -160,8 +164,7 @@ class Set(KeyedHandle):
                 start += len(part)
             return total
 
-        spread = await self._port.spread(self._ref, encoded, create=create) if encoded else None
-        return sum(await together([partial(send, *part) for part in spread or ()]))
+        return sum(await by_partition(self._port, self._ref, encoded, send, create=create))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of elements. The partitions are counted separately, not atomically."""

@@ -12,7 +12,7 @@ from typing import Any, Final, Generic
 import anyio
 from typing_extensions import TypeForm
 
-from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.errors import Code, QuorateError, SessionLost
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
@@ -50,6 +50,10 @@ from quorate.primitives.wire.together import shown_name
 
 _BURST_MS: Final = 50
 """By default, the tasks of this time may start together. Timers are not exact, and would slow a high rate."""
+_CHECK_SECONDS: Final = 0.25
+"""A worker without a free place looks through its tasks for lost ones at most this often."""
+_ASK_SECONDS: Final = (0.05, 2.0)
+"""The first and the longest wait for a place after which it asks the queue about a task."""
 STATES: Final = ("ready", "delayed", "assigned", "dead")
 """By number; see ``machine_tasks.TaskState``."""
 
@@ -178,7 +182,7 @@ class Task(Held, Generic[V]):
         """When its timeout expires, by the client's clock."""
         self._verdict: tuple[int, list[Any]] = (Op.RELEASE, [])
         """The command that finishes the task, with its last arguments."""
-        self._ended: Callable[[], None] | None = None
+        self._ended: Callable[[Task[V]], None] | None = None
         """Called once when the worker is done with the task."""
         self._is_taken = False
         """Whether the queue has said that this worker does not have the task any more."""
@@ -225,6 +229,9 @@ class Task(Held, Generic[V]):
         self._until = min(self._until, until)  # A shorter limit may take effect before the answer comes.
         answer = await self._port.command(self._ref, Op.EXTEND, [self.id, self.token, limit_ms])
         self._until = until
+        if answer.code == Code.OK and not self._released and not self._holds_lease:
+            self._holds_lease = True  # Its worker gave it up at the timeout, which the queue reaches later.
+            self._lease.hold()
         return self._had(answer)
 
     async def _finish(self, op: int, *more: Any) -> bool:
@@ -257,10 +264,23 @@ class Task(Held, Generic[V]):
             self._verdict = (Op.FAIL, [self._retry_ms])
         await super()._release_after_error(error)
 
+    @property
+    def _is_unattended(self) -> bool:
+        """Whether neither a block nor a release is under way, which would end it."""
+        return self._guard is None and not self._released
+
+    async def _verify(self) -> None:
+        """Ends it if the queue has removed it or taken it back."""
+        answer = await self._port.query(self._ref, QueryOp.GET, [self.id], read=LINEARIZABLE)
+        row = None if answer is None or answer.code != Code.OK else INFO.unpack_from(answer.result)
+        if self._is_unattended and (row is None or row[2:4] != (self.attempt, TaskState.ASSIGNED)):
+            self._is_taken = True
+            self._release_lease()
+
     def _release_lease(self) -> None:
         super()._release_lease()
         if self._ended is not None:
-            self._ended()
+            self._ended(self)
             self._ended = None
 
     def __repr__(self) -> str:
@@ -274,7 +294,7 @@ class Work(Items[Task[V]]):
     stays its own until it is finished.
     """
 
-    __slots__ = ("_freed", "_n", "_open", "_take")
+    __slots__ = ("_asking", "_check_at", "_freed", "_n", "_take", "_tasks")
 
     MAY_WAIT: Final = False  # Blocking clients take no task in advance: no other worker would get it.
     ITEMS_AHEAD: Final = 1  # So at most one task is on its way to a thread. Programs may read this.
@@ -284,25 +304,54 @@ class Work(Items[Task[V]]):
         super().__init__()
         self._take: Final = take
         self._n: Final = n
-        self._open = 0
-        """The number of tasks that are not finished, and of calls that wait for one."""
+        self._tasks: Final[dict[Task[V], None]] = {}
+        """The tasks that have a place, in the order in which to verify them."""
+        self._asking = 0
+        """The number of calls that wait for a task. Each has a place, too."""
+        self._check_at = -math.inf
         self._freed: anyio.Event | None = None
         """For the calls that wait until the worker may have another task."""
 
     async def _next(self) -> Task[V]:
-        """Waits until fewer than ``n`` tasks are unfinished, then for the next task."""
-        while self._open >= self._n:
+        """Waits until the worker has fewer than ``n`` tasks, then for the next task."""
+        pause, longest = _ASK_SECONDS
+        while self._asking + len(self._tasks) >= self._n:
+            if anyio.current_time() >= self._check_at:
+                self._drop_forfeited()
+                continue
             if self._freed is None:
                 self._freed = anyio.Event()
-            await self._freed.wait()
-        self._open += 1
+            with anyio.move_on_after(pause) as quiet:
+                await self._freed.wait()
+            if quiet.cancelled_caught:
+                pause = min(2 * pause, longest)
+                await self._verify_one()
+        self._asking += 1
         try:
             task = await self._taken()
         except BaseException:
-            self._end()
+            self._wake()
             raise
+        finally:
+            self._asking -= 1
+        self._tasks[task] = None
         task._ended = self._end
         return task
+
+    def _drop_forfeited(self) -> None:
+        """A program need not finish a task that it has lost. The worker asks its tasks rather than wait to be
+        told, so no way of losing one can keep a place."""
+        self._check_at = anyio.current_time() + _CHECK_SECONDS
+        for task in [task for task in self._tasks if task._is_unattended and not task.remaining()]:
+            task._release_lease()
+
+    async def _verify_one(self) -> None:
+        """Only the queue knows that a task was removed."""
+        task = next((task for task in self._tasks if task._is_unattended), None)
+        if task is not None:
+            self._tasks[task] = self._tasks.pop(task)
+            with suppress(QuorateError):  # If the error lasts, the lease ends, or the next take raises it.
+                await task._verify()
 
     async def _taken(self) -> Task[V]:
         while True:
@@ -310,8 +359,11 @@ class Work(Items[Task[V]]):
                 task: Task[V] = await self._take()
                 return task
 
-    def _end(self) -> None:
-        self._open -= 1
+    def _end(self, task: Task[V]) -> None:
+        del self._tasks[task]
+        self._wake()
+
+    def _wake(self) -> None:
         if self._freed is not None:
             self._freed.set()
             self._freed = None
@@ -427,7 +479,8 @@ class WorkQueue(WatchedHandle, Generic[V]):
     def work(self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0) -> Work[V]:
         """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
         worker has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
-        block for each in a task group to work on several at once.
+        block for each in a task group to work on several at once. A task that is lost, removed or past its
+        timeout counts only while its block runs.
 
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.

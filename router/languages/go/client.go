@@ -24,6 +24,9 @@
 // Both are iterators. An error is their last item, except that they go on after an item that does not fit
 // its type ([ErrUnreadable]). A listing begins with its loop. A watch has begun when Watch returns, and lasts
 // until its loop or its context ends. It outlasts the loss of a session without a gap, or else fails.
+//
+// For [Log.Consume], an entry is done when the body of the loop returns, or when the next of [iter.Pull2] is
+// called again. To hand entries to other goroutines, use [Log.Tail] from [Log.Saved], and call [Log.Save].
 package quorate
 
 import (
@@ -134,7 +137,8 @@ func (c Config) Connect(ctx context.Context, url string) (*Client, error) {
 }
 
 // Close ends all grants, releases them, and stops a proxy that the client has started. It waits a few seconds
-// at most; what it could not release expires. It always returns nil.
+// at most; what it could not release expires. A lock with a delay stays closed for that long. It
+// always returns nil.
 func (h *Client) Close() error {
 	h.link.close()
 	<-h.link.closed

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"reflect"
 	"regexp"
@@ -57,6 +58,12 @@ func is(t *testing.T, err, want error) {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
+
+func TestANamespaceIsTheWholePathOfTheURL(t *testing.T) {
+	var r route
+	is(t, r.parse("quorate+grpc://127.0.0.1:1/a/b%2Fc#d+%zz/"), nil)
+	same(t, r.Namespace, "a/b/c#d+%zz")
+}
 
 func TestLargeCallsAreDividedOrRefused(t *testing.T) {
 	ctx, c := connect(t, Config{})
@@ -120,6 +127,33 @@ func TestWaitsForEntriesHoldBackNoOtherCall(t *testing.T) {
 	is(t, <-outcomes, nil)
 }
 
+func TestCallsAreRefusedRatherThanHeldBackBehindCallsThatGetNoAnswer(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	s, counter := c.link.latest.Load().session, c.Counter("stalled")
+	s.mu.Lock()
+	s.weight, s.stalled = weightMax+1, stallMax
+	s.mu.Unlock()
+	is(t, errorOf(counter.Increment(ctx)), ErrOverloaded)
+	s.mu.Lock()
+	s.weight = weightMax
+	s.mu.Unlock()
+	same(t, must(counter.Increment(ctx)), 1)
+}
+
+func TestACallThatTimesOutSaysWhyTheProxyReachesNoNode(t *testing.T) {
+	closed := must(net.Listen("tcp", "127.0.0.1:0"))
+	closed.Close()
+	t.Setenv("QUORATE_URL", "quorate://"+closed.Addr().String())
+	ctx, c := connect(t, Config{})
+	reason := "no node can be reached: " + closed.Addr().String()
+	for err := error(nil); !strings.Contains(fmt.Sprint(err), reason); {
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		_, err = c.Counter("c").Get(short)
+		cancel()
+		is(t, err, context.DeadlineExceeded)
+	}
+}
+
 func TestAPanicAndATimeLimitUseAnAttempt(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	jobs := WorkQueueOf[int](c, "poisoned")
@@ -175,10 +209,13 @@ func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
 			must(value.Set(ctx, 0)) // What does not exist has no position.
 			filled := MapOf[string, int](c, "map-"+signal.String())
 			must(filled.Put(ctx, "a", 1))
+			latch := c.Latch("latch-" + signal.String())
+			must(latch.CountDown(ctx))
 			events, grant := value.Watch(ctx), must(lock.Acquire(ctx))
 			work := grant.Context()
 			is(t, syscall.Kill(pid, syscall.SIGSTOP), nil)
-			reads := make(chan error, 4)
+			reads := make(chan error, 5)
+			go func() { reads <- latch.Wait(ctx) }()
 			go func() { _, err := filled.Exists(ctx); reads <- err }()
 			go func() { _, _, err := filled.Position(ctx); reads <- err }()
 			go func() { _, err := filled.WaitFor(ctx, []string{"a"}); reads <- err }()

@@ -3897,7 +3897,8 @@ func (h GroupSteps[K, V]) Join(id K, options ...Option) *Step[*Membership[K, V]]
 // WithGrace: if the lease is lost, the member stays in the group for this many seconds, marked as lost. If it
 // joins again meanwhile, it gets the messages that wait for it. Without WithGrace it leaves at once.
 //
-// A cancelled call leaves no member behind, which may take up to a second.
+// A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk, only
+// a lost member can join, with metadata that is no larger.
 //
 // Options: [WithMetadata], [WithGrace] ([Forever]: never).
 func (h Group[K, V]) Join(ctx context.Context, id K, options ...Option) (*Membership[K, V], error) {
@@ -5409,7 +5410,7 @@ func (h Latch) CountDown(ctx context.Context, options ...Option) (int64, error) 
 	return h.Step().CountDown(options...).run(ctx)
 }
 
-var methodLatch_Wait = method{path: "/quorate.v1.LatchService/Wait", takes: true}
+var methodLatch_Wait = method{path: "/quorate.v1.LatchService/Wait", reads: true, takes: true}
 
 // Wait is [Latch.Wait] as a step.
 func (h LatchSteps) Wait() *Step[struct{}] {
@@ -5966,7 +5967,7 @@ func (h LogSteps[V]) Save(consumer string, next int64, options ...Option) *Step[
 }
 
 // Save saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-// WithBack is true: then the consumer gets entries again.
+// WithBack is true: then the consumer gets entries again. Stop it first, or it overwrites this.
 //
 // Options: [WithBack].
 func (h Log[V]) Save(ctx context.Context, consumer string, next int64, options ...Option) error {
@@ -7038,8 +7039,7 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 // and values that are given as text are encoded as UTF-8.
 //
 // Every earlier revision can be read until Compact. Reading an older one fails with [ErrCompacted]. After a
-// restore from a backup, and if the key space is deleted and created again, the revisions continue at least
-// 1,000,000,000 higher.
+// restore from a backup, and if the key space is deleted and created again, the revisions skip far ahead.
 //
 // Programs that need no compatibility with etcd are better served by KV. Every call waits for the cluster and
 // fails with QuorateError if that fails. While the session lives, a write takes effect exactly once. Read

@@ -78,6 +78,7 @@ const openResponseUntil = 3
 const openResponseHeld = 4
 const openResponseHeldUntil = 5
 const openResponseState = 6
+const openResponseOutage = 7
 
 const batchRequestSession = 1
 const batchRequestCalls = 2

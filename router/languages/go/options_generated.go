@@ -300,8 +300,8 @@ const ErrCompacted Kind = "Compacted"
 // permits. The call took no effect. Open it with the settings that it was created with.
 const ErrConfigMismatch Kind = "ConfigMismatch"
 
-// ErrDeleted: the watched primitive was deleted. A new watch of the same name waits until it is created
-// again.
+// ErrDeleted: the primitive was deleted during a watch or an iteration. Neither goes on in a later primitive
+// of that name. A new watch waits until it is created again.
 const ErrDeleted Kind = "Deleted"
 
 // ErrDeposed: another client ended this candidacy or term with Anoint, Demote or Evict, or deleted the

@@ -40,9 +40,11 @@ func (r *route) parse(text string) (err error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, path, _ := strings.Cut(rest, "/")
-	if path, err = url.PathUnescape(strings.TrimSuffix(path, "/")); err == nil {
-		r.query, err = url.ParseQuery(query)
-	}
+	path = escape.ReplaceAllStringFunc(strings.TrimSuffix(path, "/"), func(it string) string {
+		decoded, _ := url.PathUnescape(it) // The pattern has checked it.
+		return decoded
+	})
+	r.query, err = url.ParseQuery(query)
 	r.url, r.Namespace, r.hasTLS = text, cmp.Or(r.Namespace, path), scheme == "quorates+grpc"
 	r.isDirect = r.hasTLS || scheme == "quorate+grpc"
 	proxy := cmp.Or(r.Proxy, os.Getenv("QUORATE_PROXY"))
@@ -83,6 +85,9 @@ func (r *route) parse(text string) (err error) {
 	}
 	return nil
 }
+
+// escape leaves any other % in a namespace as it is, as Python does.
+var escape = regexp.MustCompile("%[[:xdigit:]]{2}")
 
 func isSocket(address string) bool { return strings.HasPrefix(address, "unix:") }
 

@@ -21,6 +21,9 @@ const (
 	probes          = 8 // A balancer that picks one of two nodes at random passes them once in 256 times.
 )
 
+// stallMax is longer than a failover. Calls are held back only while others move.
+const stallMax = 5 * time.Second
+
 // errUnsent ends a call that was not sent because its session, or its grant, is over.
 var errUnsent = failure(ErrSessionLost, RetrySafe, "the grant was released, or lost with its session", nil)
 
@@ -38,11 +41,13 @@ type session struct {
 	mu             sync.Mutex
 	ended          error
 	state          State
+	outage         string // Why the service reaches no node.
 	leases         map[int64]*Lease
 	calls          map[int64]*call
 	urgent, queued []*call // Only the latter wait while too much is under way.
 	lastID         int64
 	weight, taking int
+	stalled        time.Duration // Since a call in weight was answered, or weight was low.
 }
 
 // call is one attempt at a request. One without a request gives up the call with its id.
@@ -179,11 +184,13 @@ func (s *session) end(why *Error) {
 }
 
 func (s *session) sendPings() {
-	ticker := time.NewTicker(min(time.Second, s.link.SessionTimeout/10))
+	period := min(time.Second, s.link.SessionTimeout/10)
+	ticker := time.NewTicker(period)
 	defer ticker.Stop()
 	for closes := false; !closes; {
 		select {
 		case <-ticker.C:
+			s.countStall(period)
 		case <-s.pingNow:
 		case <-s.ctx.Done():
 			return
@@ -206,6 +213,17 @@ func (s *session) sendPings() {
 	}
 }
 
+// countStall counts ticks rather than read the clock, so that a pause of the program is no stall.
+func (s *session) countStall(period time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stalled += period; s.weight <= weightMax/2 {
+		s.stalled = 0
+	} else if s.stalled > stallMax {
+		wake(s.sendNow)
+	}
+}
+
 func (s *session) receivePromise() error {
 	data, err := receive(s.pings)
 	if err != nil {
@@ -215,9 +233,12 @@ func (s *session) receivePromise() error {
 	defer s.mu.Unlock()
 	var pinged, until int64
 	var held, heldUntil []int64
+	s.outage = ""
 	f := new(reader).read(data)
 	for f.next() {
 		switch f.number {
+		case openResponseOutage:
+			s.outage = string(f.data)
 		case openResponseSession:
 			if s.id == "" {
 				s.id = string(f.data)
@@ -281,14 +302,25 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	}
 	if !s.giveUp(c) && !r.method.takes {
 		if r.method.reads {
-			return nil, cancelled(ctx, RetrySafe)
+			return nil, s.cancelled(ctx, RetrySafe)
 		}
-		return nil, cancelled(ctx, RetryAmbiguous)
+		return nil, s.cancelled(ctx, RetryAmbiguous)
 	}
 	if <-c.done; c.err != nil && c.err.Kind == ErrCancelled {
-		return nil, cancelled(ctx, c.err.Retry)
+		return nil, s.cancelled(ctx, c.err.Retry)
 	}
 	return c.response, c.err
+}
+
+// cancelled is the error of a call that was given up, with the outage that it may have waited for.
+func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
+	err := cancelled(ctx, retry)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.outage != "" {
+		err.Message += fmt.Sprintf(" (%s)", s.outage)
+	}
+	return err
 }
 
 // giveUp reports whether the call has its outcome already.
@@ -347,6 +379,9 @@ func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 	for i, c := range calls {
 		if c.request != nil && s.taking > takingMax && s.scale(c) == &s.taking {
 			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait to take, acquire or see a change", nil))
+		} else if s.calls[c.id] != nil && !urgent && s.weight > weightMax && s.stalled > stallMax {
+			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait for the cluster, which answers "+
+				"none of them; give calls a timeout, or make fewer at once", nil))
 		} else if s.calls[c.id] != nil {
 			start := len(w.data)
 			if s.ctx.Err() != nil || !urgent && s.weight > weightMax {
@@ -382,7 +417,9 @@ func (s *session) receiveResults() error {
 		if f.number == batchResponseResults {
 			id, response, err := readResult(f.fields())
 			if c := s.calls[id]; c != nil && f.err == nil {
-				c.response = response
+				if c.response = response; s.scale(c) == &s.weight && (err == nil || err.Kind != ErrCancelled) {
+					s.stalled = 0
+				}
 				s.finish(c, err)
 			}
 		}

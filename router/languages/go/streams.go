@@ -56,6 +56,9 @@ func (f *feed) next() (data []byte, err error) {
 			return nil, err
 		}
 	}
+	if f.session != nil {
+		return nil, f.session.cancelled(f.ctx, RetrySafe)
+	}
 	return nil, cancelled(f.ctx, RetrySafe)
 }
 

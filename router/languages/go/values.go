@@ -55,11 +55,12 @@ func Stale(age time.Duration) Option { return WithRead(ReadLevel{Stale: &age}) }
 // Some forms matter to programs in other languages:
 //   - json.RawMessage and most url.URL values are bytes, and a big.Int beyond 64 bits is text.
 //   - sql.NullString and similar types are dicts. Use a pointer instead.
-//   - The zero time.Time is null. Other times keep their offset, but not their region.
+//   - The zero time.Time, which is Python's datetime.min in UTC, is null. Other times keep their offset, but
+//     not their region.
 //   - The tag option string is ignored.
 //
 // Marshal rejects a field of an interface type with methods, such as protobuf's oneof, a uint64 above
-// math.MaxInt64, a map with bool or float keys, and a zone whose offset is not whole minutes.
+// math.MaxInt64, a map with bool or float keys, and a zone whose offset is not whole minutes below a day.
 func Marshal(value any) (Raw, error) { return marshal(value, false) }
 
 func marshal(value any, earlier bool) (Raw, error) {

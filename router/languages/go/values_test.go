@@ -266,6 +266,7 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 		{map[string]int{"\xff": 1}, "UTF-8"},
 		{func() {}, "no stored form"}, {make(chan int), "no stored form"}, {1i, "no stored form"},
 		{noon.In(time.FixedZone("", 1)), "whole minutes"}, {noon.AddDate(9000, 0, 0), "year"},
+		{noon.In(time.FixedZone("", 25*60*60)), "a day or more"},
 		{map[inner]int{{}: 1}, "a key of type"}, {map[any]int{1: 1}, "a key of type"},
 		{map[time.Time]struct{}{noon: {}, noon.Add(1): {}}, "two keys"},
 		{map[any]int{"a": 1, json.Number("a"): 2}, "two keys"}, {map[any]struct{}{inner{}: {}}, "concrete"},

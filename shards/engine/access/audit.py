@@ -13,6 +13,8 @@ from quorate.primitives.errors import Code
 
 SHOWN_CHARS_MAX: Final = 200
 """The longest text of one argument."""
+SESSION_DIGITS: Final = 12
+"""The part of a session id that is no secret. A whole one lets any client release the session's locks."""
 
 
 class Caller(NamedTuple):
@@ -31,6 +33,8 @@ class Caller(NamedTuple):
     access control is off."""
     via: str = ""
     """The host of the node or standby that has passed its connection on; empty if it has connected itself."""
+    uses_tls: bool = False
+    """Whether its connection does. Only the caller that a connection shows says so, not that of a token."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")
@@ -103,7 +107,7 @@ TARGETS: Final[dict[str, str]] = {
     "token-add": "token {0} of {1}",
     "token-revoke": "token {0}",
     "group-transfer": "group {0} to {node1}",
-    "session-end": "session {1} in group {0}",
+    "session-end": f"session {{1:.{SESSION_DIGITS}}} in group {{0:.{SESSION_DIGITS}}}",
     "backup": "cluster",
     "quota-set": "namespace {0}, {1} keys",
     "limits-set": "namespace {0}, limits {rest}",
@@ -138,8 +142,7 @@ def _narrowed(namespace: Any, type_: Any, name: Any, is_prefix: Any) -> str:
 
 
 def _shown(argument: Any) -> str:
-    if type(argument) is list:
-        text = ", ".join(str(one) for one in argument)
-    else:
-        text = argument.hex() if type(argument) is bytes else str(argument)
-    return text[:SHOWN_CHARS_MAX]
+    """Only session ids are given as bytes, so bytes never appear whole."""
+    items = argument if type(argument) is list else [argument]
+    texts = [one.hex()[:SESSION_DIGITS] if type(one) is bytes else str(one) for one in items]
+    return ", ".join(texts)[:SHOWN_CHARS_MAX]

@@ -65,6 +65,7 @@ from quorate.shards.engine.access.holds import Ask, HoldChecks
 from quorate.shards.engine.access.standing import REMEDY, denial_of, grants_of
 from quorate.shards.engine.access.subjects import NameQuestions, Subjects, Waiting
 from quorate.shards.engine.context import NodeContext
+from quorate.shards.replica.group.admission import NO_PRIMITIVE
 from quorate.shards.replica.interfaces.requests import Origin, Route, SendRequest
 from quorate.shards.replica.system.access import ANY_TYPE, NO_ACCESS, RIGHTS, Access, Right, right_for_all
 
@@ -100,8 +101,7 @@ retry them after a timeout. Any other operation counts as a change, is audited, 
 DENIED: Final = "denied"
 """The code of a refusal for want of a user."""
 _NO_ID: Final = CATALOG_ID.to_bytes()
-_NOTHING: Final = PrimitiveId(SlotId(1), Revision(0)).to_bytes()
-"""An id that no primitive has."""
+_NOTHING: Final = NO_PRIMITIVE.to_bytes()
 _WAITS: Final = -1
 """In place of a right: it is not known yet."""
 

@@ -17,6 +17,10 @@ that does not lead refuses it, and n2 tries the next candidate.
 The ReadIndex round is necessary because a new leader has yet to apply its predecessors' entries, and a
 deposed leader may not know that it has been replaced. Either would decide by stale state.
 
+For the same reason, changes of the cluster run one at a time: each waits until the records of all earlier
+ones are applied, even if their requests have timed out. So an operation may check the state and log whole
+rows, without a condition in its records. They follow that state in the log, or never commit.
+
 A request fails after ``WAIT_MS`` without a reply. The client may then retry it only if it changes nothing. So
 list a new read-only operation in ``access.control.READ_ONLY``. Otherwise its timeout counts as an unknown
 outcome, and the audit log records every call.
@@ -24,14 +28,17 @@ outcome, and the audit log records every call.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import encode_answer
 from quorate.router.wire.frames import FrameKind, malformed
 from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
+from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
@@ -45,9 +52,9 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 
 REQUESTS_A_TICK_MAX: Final = 200
 """Requests that a node accepts between two ticks."""
-_AT_ONCE: Final = frozenset(("group", "group-transfer", "backup"))
-"""Operations of a group's leader that are about its replica, and help while the group has no quorum. A backup
-waits by itself until the leader has applied everything."""
+_CHECKED: Final = encode_answer(Code.OK, 0)
+_AT_ONCE: Final = frozenset(("group", "group-transfer"))
+"""Operations of a group's leader that are about its replica, and help while the group has no quorum."""
 
 
 class Administration:
@@ -55,6 +62,7 @@ class Administration:
 
     __slots__ = (
         "_audit",
+        "_changes",
         "_cluster",
         "_connected",
         "_groups",
@@ -99,6 +107,8 @@ class Administration:
         self._of_groups: Final = of_groups
         self._of_cluster: Final = of_cluster
         self._observation: Final = observation
+        self._changes: Final[deque[int]] = deque()
+        """The numbers of requests that wait for their turn to change the cluster."""
         self._now_ms = 0
         self._taken = 0
         """Requests since the last tick."""
@@ -173,18 +183,40 @@ class Administration:
 
     def answered(self, origin: Origin, answer: bytes) -> None:
         """Handles the answer to a record that a request has logged, or to a check of the state."""
-        waiting = self._under_way.take(origin.request)
+        waiting = self._under_way.find(origin.request)
+        asked = None if waiting is None else waiting.asked
+        if asked is not None and answer[0] == Code.OK and self._is_change(asked[1]):
+            self._changes.append(origin.request)
+        else:
+            self._continue(origin.request, answer)
+        self._run_changes()
+
+    def _continue(self, number: int, answer: bytes) -> None:
+        waiting = self._under_way.take(number)
         if waiting is not None:
             if waiting.asked is None:
                 self._under_way.logged(waiting, answer)
             else:
                 self._state_checked(waiting.origin, waiting.asked, answer[0])
 
+    def _is_change(self, operation: str) -> bool:
+        return operation in self._of_cluster.operations and operation not in READ_ONLY
+
+    def _run_changes(self) -> None:
+        """Runs the changes whose turn has come, or refuses them if the leadership is lost."""
+        while self._changes:
+            system = self._groups.all.get(SYSTEM_GROUP)
+            is_busy = system is not None and system.leads and not system.has_applied_changes
+            if is_busy and self._under_way.find(self._changes[0]) is not None:
+                return
+            self._continue(self._changes.popleft(), _CHECKED)
+
     def tick(self, now_ms: int) -> None:
         """Fails requests that had no answer in time."""
         self._now_ms = now_ms
         self._taken = 0
         self._under_way.tick(now_ms)
+        self._run_changes()
 
     def _count(self) -> None:
         self._taken += 1
@@ -242,7 +274,8 @@ class Administration:
     def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         """Runs a request about a group that this node leads, as soon as it has everything that the group has
         acknowledged. Raises :class:`Refusal`."""
-        if operation in _AT_ONCE:
+        continues_backup = operation == "backup" and arguments[1:] != [0]  # Piece 0 has fixed its state.
+        if operation in _AT_ONCE or continues_backup:
             self._run_now(origin, driver, operation, arguments)
             return
         asked = driver.group, operation, arguments
@@ -284,7 +317,7 @@ class Administration:
         *others, last = outcome.records
         # The log keeps their order, so the answer to the last record stands for all.
         for record in others:
-            self._send_request(NodePart.NONE, 0, SYSTEM_GROUP, record)
+            self._send_request(NodePart.ADMIN, 0, SYSTEM_GROUP, record)
         self._send_request(NodePart.ADMIN, number, SYSTEM_GROUP, last)
 
 

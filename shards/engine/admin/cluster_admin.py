@@ -20,12 +20,13 @@ from quorate.router.wire.answers import BalancePlan, Cluster, ClusterMember, Mem
 from quorate.router.wire.status import Database, DatabaseKey
 from quorate.shards.engine.admin.outcome import DATABASE_REFUSALS, Outcome, Refusal, check_types
 from quorate.shards.engine.admin.user_admin import AccessAdministration
-from quorate.shards.engine.balancing.majorities import groups_text, without_majority
+from quorate.shards.engine.balancing.majorities import no_majority_text, without_majority
 from quorate.shards.engine.balancing.nodes import ZONE
 from quorate.shards.engine.balancing.planner import place_new_group, replicas_wanted, spare_after_s
 from quorate.shards.engine.balancing.preview import whole_plan
 from quorate.shards.engine.balancing.slots import EVEN, emptied_groups, slots_left
 from quorate.shards.engine.balancing.steps import Limits, Observations
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.system.hosts import host_of_node, suffix_of, with_its_processes
 from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.levels import Levels, obstacle_to_level
@@ -134,8 +135,8 @@ class ClusterAdministration:
             raise Refusal("the cluster has not formed yet")
         if operation in self.access.operations:
             return self.access.run(cluster, operation, arguments)
-        if operation in DATABASE_REFUSALS and self._database() is not None:
-            raise Refusal(DATABASE_REFUSALS[operation])
+        if operation in DATABASE_REFUSALS and (database := self._database()) is not None:
+            raise Refusal(with_schema(DATABASE_REFUSALS[operation], database["schema"]))
         if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
             raise Refusal(
                 "the cluster has features of the previous release only: run `quorate cluster upgrade`"
@@ -275,16 +276,20 @@ class ClusterAdministration:
             self._check_removal(cluster, whole)
             state = NodeState.LEAVING
         value: MemberChange = {"node": member.node, "name": name, "state": NODE_STATES[state]}
+        others = [one.node for one in _leaving(cluster) if one not in whole]
+        if others and state == NodeState.LEAVING:
+            value["also_leaving"] = [int(node) for node in others]
         return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
 
     def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
         """Raises Refusal if the cluster cannot do without the nodes of a host."""
         nodes = cluster.shard_map.nodes
         name = nodes[leaving[0].node].name
+        going = [*leaving, *_leaving(cluster)]
         others = [
             member.node
             for member in cluster.members.values()
-            if member.state == NodeState.ACTIVE and member not in leaving
+            if member.state == NodeState.ACTIVE and member not in going
         ]
         if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
@@ -338,7 +343,7 @@ class ClusterAdministration:
         stuck = self._without_quorum(cluster, whole)
         if stuck and old.state != NodeState.LOST and arguments[2:] != [True]:
             raise Refusal(
-                f"{groups_text(stuck)} has no majority, so a new node could "
+                f"{no_majority_text(stuck)}, so a new node could "
                 f"not get its data: start {name} with its old directory, or another node that is down. If "
                 "their disks are lost for good, see `quorate recover --help`. `quorate member replace "
                 f"{name} --accept-loss` gives {name} up anyway"
@@ -540,6 +545,12 @@ def _limits(cluster: ClusterState, namespace: str, limits: Iterable[int]) -> dic
     except (ValueError, TooLarge) as error:
         raise Refusal(str(error)) from None
     return quotas(cluster.settings).get(namespace, {})
+
+
+def _leaving(cluster: ClusterState) -> list[Member]:
+    """The nodes that are being removed. A process that joins meanwhile leaves with its host."""
+    leaving = [member for member in cluster.members.values() if member.state == NodeState.LEAVING]
+    return [one for member in leaving for one in with_its_processes(cluster, member)]
 
 
 def _check_running(cluster: ClusterState) -> None:

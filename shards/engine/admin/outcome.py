@@ -6,11 +6,12 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
+from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS
 
 OTHER_ARGUMENTS: Final = "the request has other arguments than its operation needs"
 """Never change this text: by it, commands recognize a node of an older release."""
 _WHY: Final = "this cluster keeps its data in a database"
-_START: Final = "start another process with `quorate serve --database URL --listen HOST:PORT`"
+_START: Final = f"start another process with `quorate serve {DATABASE_FLAGS} --listen HOST:PORT`"
 DATABASE_REFUSALS: Final[Mapping[str, str]] = {
     "member-add": f"{_WHY}, so it admits no nodes; to add a standby, {_START}",
     "member-remove": f"{_WHY}, so a process has no replicas to move; to remove one, stop it with TERM",

@@ -1,7 +1,7 @@
 """Administrators' requests under way, and the replies to them.
 
-A request waits for the reply of another node, for its record to be applied, or until this node knows that its
-state is the present one.
+A request waits for the reply of another node, for its record to be applied, until this node knows that its
+state is the present one, or for earlier changes.
 """
 
 from __future__ import annotations
@@ -131,6 +131,10 @@ class UnderWay:
         self._next += 1
         self._waiting[self._next] = Waiting(origin, now_ms + WAIT_MS, value, changes, asked)
         return self._next
+
+    def find(self, number: int) -> Waiting | None:
+        """A request that waits; None if its time was over."""
+        return self._waiting.get(number)
 
     def take(self, number: int) -> Waiting | None:
         """Takes out a request that need not wait any more; None if its time was over."""

@@ -97,6 +97,8 @@ class Balancer:
     def tick(self, now_ms: int) -> None:
         """Plans with the reports that came since the last tick, and asks for new ones."""
         system = self._groups.get(SYSTEM_GROUP)
+        if self._version >= 0 and system is not None and system.leads and not system.has_applied_changes:
+            return  # A step from the state before a change could undo it, such as the end of a rebalance.
         if now_ms < self._next_ms:
             state = self._cluster.state
             if self._version < 0 or state is None or system is None or not system.leads:

@@ -27,6 +27,7 @@ def without_majority(
     return found
 
 
-def groups_text(groups: Sequence[int]) -> str:
-    """Names the first groups, for a refusal."""
-    return f"group {', '.join(map(str, groups[:GROUPS_NAMED_MAX]))}"
+def no_majority_text(groups: Sequence[int]) -> str:
+    """Says that the groups have no majority, for a refusal. Names only the first ones."""
+    named = ", ".join(map(str, groups[:GROUPS_NAMED_MAX]))
+    return f"group {named} has no majority" if len(groups) == 1 else f"groups {named} have no majority"

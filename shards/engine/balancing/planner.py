@@ -412,7 +412,7 @@ class _Planner:
             if use is not None:
                 self._replace(group, placed, old, use)
                 return
-        if len(good) < min(self._wanted, self._active):
+        if not self._active or len(good) < min(self._wanted, self._active):
             return  # Another node will take the replica, but not now.
         if old is None:
             if len(good) > self._wanted:

@@ -1,12 +1,15 @@
 """Runs the calls of ``SessionService.Batch``.
 
 A new task and cancel scope would cost as much as the call itself, so both serve one call after another.
+
+Any call may wait for long, if only because its group is down. So each call begins at once, or is refused.
 """
 
 from __future__ import annotations
 
 import math
 from collections import deque
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
@@ -18,12 +21,11 @@ from quorate.shards.frontends.api.invoking import Invoker, single
 from quorate.shards.frontends.api.messages import class_of
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
+from quorate.shards.frontends.grpc.rereading import Rereading
 
 BYTES_MAX: Final = 64 << 20
 CALL_BYTES: Final = 2048
 """The calls under way may weigh ``BYTES_MAX``. Each weighs its request, and this."""
-READS_MAX: Final = 256
-"""Reads that run at a time, since each answer may be large. Other calls may wait for long, so all run."""
 IDLE_MAX: Final = 1024
 SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
@@ -43,18 +45,6 @@ class _Call:
         self.is_given_up = False
 
 
-class _WorkerPool:
-    """Calls that begin in their order, and the tasks that run them."""
-
-    def __init__(self, room: int) -> None:
-        self.calls: Final[deque[_Call]] = deque()
-        self.idle: Final = trio.lowlevel.ParkingLot()
-        self.room = room
-        """How many more tasks it may have."""
-        self.added = 0
-        """Calls for which no task was woken yet."""
-
-
 class Batch:
     """One stream."""
 
@@ -63,7 +53,9 @@ class Batch:
         self._exchange: Final = exchange
         self._calls: Final[dict[int, _Call]] = {}
         self._bytes = 0
-        self._pools: Final = (_WorkerPool(BYTES_MAX // CALL_BYTES), _WorkerPool(READS_MAX))
+        self._unbegun: Final[deque[_Call]] = deque()
+        self._idle: Final = trio.lowlevel.ParkingLot()
+        self._reads: Final = Rereading(lambda: exchange.unsent_bytes, exchange.drained)
         self._response, self._response_bytes = _Response(), 0
         self._written: list[_Result] = []
         """The results of writes, until they are put in order."""
@@ -103,13 +95,12 @@ class Batch:
                     await trio.lowlevel.checkpoint()
                 if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
                     await self._exchange.drained()
+                before = len(self._unbegun)
                 for call in request.calls[start : start + SLICE_CALLS]:
                     self._take(call.id, call.method, call.request)
-                for pool in self._pools:
-                    for _ in range(min(pool.room, pool.added - len(pool.idle.unpark(count=pool.added)))):
-                        pool.room -= 1
-                        nursery.start_soon(self._work, pool)
-                    pool.added = 0
+                added = len(self._unbegun) - before
+                for _ in range(added - len(self._idle.unpark(count=added))):
+                    nursery.start_soon(self._work)
             if (data := await self._exchange.receive()) is None:
                 break
             request = Request.FromString(data)
@@ -135,36 +126,34 @@ class Batch:
             return
         call = self._calls[id] = _Call(id, invoker, request)
         self._bytes += len(request) + CALL_BYTES
-        pool = self._pools[invoker.is_read]
-        pool.calls.append(call)
-        pool.added += 1
+        self._unbegun.append(call)
 
-    async def _work(self, pool: _WorkerPool) -> None:
-        session, calls = self._session, pool.calls
+    async def _work(self) -> None:
+        calls = self._unbegun
         while True:
             with trio.CancelScope() as scope:
                 while True:
                     while not calls:
-                        if len(pool.idle) >= IDLE_MAX:
-                            pool.room += 1
+                        if len(self._idle) >= IDLE_MAX:
                             return
-                        await pool.idle.park()
+                        await self._idle.park()
                     call = calls.popleft()
                     if call.is_given_up:
                         self._finish(call, b"", cancelled(is_undone=True))
                         continue
-                    call.scope, invoker = scope, call.invoker
+                    call.scope, run = scope, partial(self._run, call)
                     try:
-                        result = await invoker.call(session, invoker.parse(call.request))
-                        self._finish(call, invoker.response(session, result))
+                        self._finish(call, await (self._reads.answer(run) if call.invoker.is_read else run()))
                     except EXPECTED as error:
                         self._finish(call, b"", described(error))
                     if call.is_given_up:  # Its outcome came first, but the scope is used up.
                         break
-                    if calls and invoker.is_read and self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
-                        await self._exchange.drained()
             if scope.cancelled_caught:
                 self._finish(call, b"", cancelled(is_undone=call.invoker.is_undone))
+
+    async def _run(self, call: _Call) -> bytes:
+        session, invoker = self._session, call.invoker
+        return invoker.response(session, await invoker.call(session, invoker.parse(call.request)))
 
     def _finish(self, call: _Call, response: bytes, error: dict[str, Any] | None = None) -> None:
         del self._calls[call.id]

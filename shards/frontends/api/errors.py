@@ -15,6 +15,7 @@ from quorate.primitives.errors import (
     SessionLost,
     Unavailable,
 )
+from quorate.primitives.wire.codec import TYPE_ADVICE
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.messages import SCHEMA, encode
 from quorate.shards.frontends.grpc.calls import Failure
@@ -71,7 +72,7 @@ def cancelled(*, is_undone: bool) -> dict[str, Any]:
 
 def described(error: BaseException) -> dict[str, Any]:
     """The fields of an ``Error``."""
-    text = str(error)[:TEXT_CHARS_MAX]
+    text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # Only Python can follow that advice.
     if isinstance(error, ClientClosed):  # The call was not sent.
         return {"kind": "SessionLost", "message": _NO_SESSION, "retry": Retry.SAFE}
     if isinstance(error, LookupError):

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
+from quorate.primitives.types.log.handle import LogEntry
 from quorate.primitives.wire.codec import check_name, check_namespace
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
@@ -31,6 +32,7 @@ from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import Stalls, watch
 from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
 from quorate.shards.frontends.grpc.calls import Peer
+from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
 from quorate.shards.frontends.grpc.methods import Exchange, Pace, Streaming, Unary
 from quorate.shards.runtime.process.faults import Contained
 
@@ -39,7 +41,7 @@ BATCH: Final = b"/quorate.v1.SessionService/Batch"
 TIMEOUT_S: Final = 10.0
 SESSIONS_MAX: Final = 1000
 STREAMS_MAX: Final = 32_768
-"""The watches, listings and taking calls that one connection may have under way."""
+"""The watches, listings and calls outside a batch that one connection may have under way."""
 
 
 class Login(NamedTuple):
@@ -152,7 +154,7 @@ class Service:
             connect = partial(self._place.connect, caller, TIMEOUT_S, None, None)
             return await self._start((caller,), caller, Session(caller, connect, TIMEOUT_S, None))
 
-    async def _open(self, exchange: Exchange) -> None:
+    async def _open(self, exchange: GrpcExchange) -> None:
         caller = await self._identify(exchange.peer)
         parse = class_of("SessionServiceOpenRequest").FromString
         ping = parse(await _first(exchange))
@@ -165,6 +167,7 @@ class Service:
         session = Session(caller, connect, timeout_s, exchange.send)
         async with self._opening:
             await self._start(session.id, caller, session)
+        exchange.allow_pause(timeout_s)  # A session does not outlive its connection.
         sound_s, settings = trio.current_time(), session.client.driver.core.settings
         try:
             with session.used():
@@ -195,7 +198,7 @@ class Service:
         caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
-        with session.used():
+        with session.used(), self._counted(peer.connection):
             return invoker.response(session, await invoker.call(session, request))
 
     async def _stream(self, path: str, exchange: Exchange) -> None:
@@ -209,7 +212,7 @@ class Service:
     @contextmanager
     def _counted(self, connection: int) -> Iterator[None]:
         if self._streams[connection] >= STREAMS_MAX:
-            raise Overloaded(f"the client already has {STREAMS_MAX} watches and listings; close some")
+            raise Overloaded(f"the client already has {STREAMS_MAX} watches, listings and calls; end some")
         self._streams[connection] += 1
         try:
             yield
@@ -250,8 +253,17 @@ async def _list(invoker: Invoker, session: Session, request: Any, exchange: Exch
             exchange.send(invoker.response(session, item))
             await pace.keep(exchange)
             await exchange.drained()
-            if invoker.kind == "pulling" and await exchange.receive() is None:
-                return
+            if invoker.kind == "pulling":
+                if (data := await exchange.receive()) is None:
+                    return
+                _hold_back(items.in_work, invoker.parse(data))
+
+
+def _hold_back(in_work: dict[Any, LogEntry[Any]], request: Any) -> None:
+    """Keeps a consumer's position before the first entry that a thread of the program still works on."""
+    in_work.pop("program", None)
+    if request.HasField("from"):
+        in_work["program"] = LogEntry(getattr(request, "from"), None, 0)
 
 
 async def _reporting(serve: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:

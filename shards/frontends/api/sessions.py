@@ -23,6 +23,7 @@ from quorate.primitives.errors import ClientClosed, ClusterMismatch, Overloaded,
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
 from quorate.router.client.client import Client
+from quorate.router.session.node_requests import unreachable
 from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import encode
@@ -189,6 +190,7 @@ class Session:
 
     def _promise(self, numbers: Sequence[int]) -> None:
         assert self._tell is not None
+        state, failures = self.client.session.state, self.client.driver.core.node_requests.failures
         self._tell(
             encode(
                 "SessionServiceOpenResponse",
@@ -197,7 +199,8 @@ class Session:
                 held=numbers,
                 held_until=[self._until(self._holds.get(number)) for number in numbers],
                 until=self._their_us + int(self.timeout_s * DRIFT * 1e6),
-                state=self.client.session.state,
+                state=state,
+                outage=unreachable(failures) if failures and state != "connected" else "",
             )
         )
 

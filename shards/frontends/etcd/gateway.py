@@ -266,6 +266,10 @@ class Gateway:
         refused = self._logins.unauthenticated_calls + self.port.unauthenticated_calls
         return ApiCounts(self.port.door, refused, watches=self._usage.watches)
 
+    def alarms(self) -> list[str]:
+        """The names of the alarms that are raised in the key space."""
+        return sorted({alarm.name for alarm in self._alarms.raised()})
+
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
         """The key space, with the watches and the waiting calls that the engine does not count."""
         feed, usage, key_space = self._feed, self._usage, self._source.primitive
@@ -533,8 +537,7 @@ class Gateway:
         else:
             await self._logins.caller(peer, self._logins.reading, is_local=True)
             header = self._header(0)
-        shown = peer.caller  # Over TLS it has a certificate, or needs a token in its place.
-        members = self._cluster.members(uses_tls=bool(shown.user or shown.is_trusted or shown.needs_token))
+        members = self._cluster.members(uses_tls=peer.caller.uses_tls)
         return encode("MemberListResponse", {"header": header, "members": list(members)})
 
     async def _status(self, peer: Peer, data: bytes) -> bytes:

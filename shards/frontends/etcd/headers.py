@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_OF_RISING_TERM
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
@@ -88,6 +89,8 @@ class Headers:
 
     def raise_term(self, term: int) -> None:
         """Notes a term, unless a higher one is known."""
+        if self._state is None or self._state.level < LEVEL_OF_RISING_TERM:
+            term = 1  # Or clients would refuse the nodes that are not upgraded yet.
         if term > self._term:
             self._term, self._end = term, b"\x20" + varint(term)
 

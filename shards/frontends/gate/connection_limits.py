@@ -28,6 +28,15 @@ class ClientLimits(NamedTuple):
     per_address: int | None = None
     per_user: int | None = None
 
+    def share(self, limit: int | None) -> int | None:
+        """What an address or a user with that limit may have, if clients inside the process count too."""
+        return None if limit is None else max(limit, usual_share(self.all))
+
+
+def usual_share(connections: int) -> int:
+    """The part of a port's connections that one address or user gets by default."""
+    return connections - connections // 10
+
 
 class ConnectionLimit:
     """How many connections each address, or each user, may have at a time."""

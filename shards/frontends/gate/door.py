@@ -55,6 +55,7 @@ class Visit:
         "end",
         "has_called",
         "is_greeted",
+        "sharer",
         "shown",
         "since_s",
         "user",
@@ -69,6 +70,8 @@ class Visit:
         self.certificate: Certificate | None = None
         self.address = self.user = ""
         """The names under which the door counts it; empty if it does not."""
+        self.sharer = "", ""
+        """The address and the user whose shares of the port it takes."""
         self.since_s = trio.current_time()
         self.is_greeted = False
         """Whether the port has seen its protocol. If that takes too long, the door closes the connection."""
@@ -102,6 +105,10 @@ class Door:
         self._name: Final = name
         self._addresses: Final = ConnectionLimit(limits.per_address)
         self._users: Final = ConnectionLimit(limits.per_user)
+        self._address_shares: Final = ConnectionLimit(limits.share(limits.per_address))
+        self._user_shares: Final = ConnectionLimit(limits.share(limits.per_user))
+        """Unlike the two limits, the shares count every admitted connection that ``limits.all`` counts. So no
+        caller fills this port by also coming through another one."""
         self._visits: Final[dict[Visit, None]] = {}
         self._unauthenticated: Final[OrderedDict[Visit, None]] = OrderedDict()
         """Oldest first."""
@@ -144,7 +151,7 @@ class Door:
 
     def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
         """The connection uses TLS, and its client has shown this certificate. Returns why it is refused."""
-        visit.certificate = certificate
+        visit.certificate, visit.shown = certificate, visit.shown._replace(uses_tls=True)
         if certificate is None:
             visit.shown = visit.shown._replace(needs_token=True)
         else:
@@ -174,9 +181,25 @@ class Door:
                 raise self._too_many(caller, repr(caller.user), self._users)
             self._users.release(visit.user)
             visit.user = caller.user
+        self._take_shares(visit, caller)
         self.gate.issue(visit, Pass(caller, None, partial(self._lapse, visit, lapse), needs_news))
         self.weigh(visit, 0)
         self._unauthenticated.pop(visit, None)
+
+    def _take_shares(self, visit: Visit, caller: Caller) -> None:
+        self._release_shares(visit)
+        address = counted_host(caller.address)
+        if not self._address_shares.take(address):
+            raise self._too_many(caller, address, self._address_shares)
+        visit.sharer = address, ""
+        if not self._user_shares.take(caller.user):
+            raise self._too_many(caller, repr(caller.user), self._user_shares)
+        visit.sharer = address, caller.user
+
+    def _release_shares(self, visit: Visit) -> None:
+        self._address_shares.release(visit.sharer[0])
+        self._user_shares.release(visit.sharer[1])
+        visit.sharer = "", ""
 
     def doubt(self, visit: Visit) -> None:
         """Counts a connection as the newest unauthenticated one."""
@@ -184,6 +207,7 @@ class Door:
             return
         self.gate.release(visit)
         self._users.release(visit.user)
+        self._release_shares(visit)
         visit.user, visit.since_s = "", trio.current_time()
         self._unauthenticated[visit] = None
         self._unauthenticated.move_to_end(visit)
@@ -213,6 +237,7 @@ class Door:
             self._kept_bytes -= self._kept.pop(visit, 0)
             self._addresses.release(visit.address)
             self._users.release(visit.user)
+            self._release_shares(visit)
             self.gate.release(visit)
             if visit.wait is not None:
                 visit.wait.cancel()

@@ -4,19 +4,26 @@ A call whose answer may be large holds a permit from its beginning until its cli
 Calls that find no permit wait, in their order. So a client that reads gets answers of any size and number,
 and one that does not read makes the node keep only a few. All other calls pass, also while these wait.
 
+That suits the etcd API, whose reads all wait for one leader. Calls of the gRPC API go to many groups,
+and some may be down. So each begins at once or is refused, and ``rereading`` bounds the answers.
+
 Streams pace themselves. If many of them together have too much unread, the connection is *congested*, and
 they all wait."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Final
 
 import trio
 
+from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.link import Link
 from quorate.shards.frontends.grpc.methods import Drain
-from quorate.shards.frontends.grpc.wire.connection import Call
+from quorate.shards.frontends.grpc.rereading import KEPT_BYTES_MAX, Rereading
+from quorate.shards.frontends.grpc.wire.connection import HELD_BYTES_MAX, SMALL_BYTES, Call
+from quorate.shards.frontends.grpc.wire.status import Status
 
 FEW_ENTRIES: Final = 4
 SMALL_READS_MAX: Final = 256
@@ -52,11 +59,20 @@ class CallLimits:
         self._link: Final = link
         self._permits: Final[dict[tuple[int, bool], _Permits]] = {}
         self._room: Final = Drain()
+        self._batch: Call | None = None
+        self._request_bytes = self._unread_bytes = 0
+        """Of the unary calls under way."""
+        self._reader: Final = Drain()
+        self._reads: Final = Rereading(lambda: self._unread_bytes, self._caught_up)
 
     def blocking_bytes(self, call: Call) -> int:
         """How much the client has left unread, if a stream has to wait for that; else 0."""
-        congested = self._link.connection.congested_bytes
-        return congested if congested and not call.path.endswith(self._link.dialect.urgent) else 0
+        congested, dialect = self._link.connection.congested_bytes, self._link.dialect
+        if not congested or call.path.endswith(dialect.urgent):
+            return 0
+        if call.path == dialect.batch and (self._batch is None or self._batch.is_over):
+            self._batch = call  # A program may need an answer before it reads on in its watches and listings.
+        return 0 if call is self._batch else congested
 
     async def room(self, call: Call) -> None:
         """Waits until a stream may send again."""
@@ -70,7 +86,8 @@ class CallLimits:
     async def enter(self, path: bytes, message: bytes) -> AbstractContextManager[None]:
         """Waits until a call may begin. Returns its permit, for a ``with`` block that follows at once. Raises
         Failure if the request has too many parts, and Malformed."""
-        entries, is_local = self._link.dialect.weigh(path, message)
+        weigh = self._link.dialect.weigh
+        entries, is_local = (0, False) if weigh is None else weigh(path, message)
         if not entries:
             return _FREE
         count = SMALL_READS_MAX if entries <= FEW_ENTRIES else LARGE_READS_MAX
@@ -79,3 +96,43 @@ class CallLimits:
             permits = self._permits[count, is_local] = _Permits(count)
         await permits.take()
         return permits
+
+    async def serve(self, call: Call, message: bytes, answer: Callable[[], Awaitable[bytes]]) -> None:
+        """Answers a unary call, and waits until its client has taken the answer. Raises Failure."""
+        link, size = self._link, len(message)
+        if link.dialect.weigh is not None:
+            with await self.enter(call.path, message):
+                await self._deliver(call, await answer())
+            return
+        if size > SMALL_BYTES and self._request_bytes > HELD_BYTES_MAX:
+            raise Failure(Status.RESOURCE_EXHAUSTED, link.dialect.overloaded)
+        if size > SMALL_BYTES and link.is_admitted:  # Or the connection would hold other large requests back.
+            link.connection.taken(call, message)
+            link.flush()
+        self._request_bytes += size
+        try:
+            is_read = link.dialect.is_read(call.path)
+            await self._deliver(call, await (self._reads.answer(answer) if is_read else answer()))
+        finally:
+            self._request_bytes -= size
+
+    async def _deliver(self, call: Call, answer: bytes) -> None:
+        self._link.connection.answer(call, answer)
+        del answer  # The connection has its own copy.
+        if unread := call.unsent_bytes:
+            drain = Drain()
+            call.drained = drain.wake
+            self._link.flush()
+            self._unread_bytes += unread
+            try:
+                await drain.wait(lambda: call.unsent_bytes)
+            finally:
+                self._unread_bytes -= unread
+                if not self._excess_bytes():
+                    self._reader.wake()
+
+    def _excess_bytes(self) -> int:
+        return max(0, self._unread_bytes - KEPT_BYTES_MAX // 2)
+
+    async def _caught_up(self) -> None:
+        await self._reader.wait(self._excess_bytes)

@@ -20,8 +20,10 @@ class Dialect:
         stopped: str,
         overloaded: str,
         urgent: tuple[bytes, ...],
-        weigh: Callable[[bytes, bytes], tuple[int, bool]],
         refuse: Callable[[Denial], Failure],
+        batch: bytes = b"",
+        weigh: Callable[[bytes, bytes], tuple[int, bool]] | None = None,
+        is_read: Callable[[bytes], bool] = lambda path: False,
         check: Callable[[bytes, bytes], None] | None = None,
         direct_read: bytes = b"",
         no_http: bytes = b"",
@@ -37,9 +39,13 @@ class Dialect:
         """The status text for a call whose connection holds too many bytes of requests."""
         self.urgent: Final = urgent
         """How the paths of the streams end that never wait for others: leases would end."""
+        self.batch: Final = batch
+        """The path of a stream that carries many calls. One of a connection never waits for other streams."""
         self.weigh: Final = weigh
         """For the path and request of a unary call: the most entries that its answer can have, and whether it
-        needs no leader. May raise Failure."""
+        needs no leader. May raise Failure. None if calls go to many groups, and so must not take turns."""
+        self.is_read: Final = is_read
+        """Without ``weigh``: whether a unary call with this path may be made again."""
         self.check: Final = check
         """Raises Failure for the request of a stream or direct call that would cost too much to decode."""
         self.refuse: Final = refuse

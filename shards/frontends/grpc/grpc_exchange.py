@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 import trio
@@ -17,7 +18,11 @@ from quorate.shards.frontends.grpc.wire.status import Status
 class GrpcExchange:
     """An :class:`~quorate.shards.frontends.grpc.methods.Exchange` over gRPC."""
 
-    def __init__(self, link: Link, call: Call, limits: CallLimits) -> None:
+    def __init__(
+        self, link: Link, call: Call, limits: CallLimits, allow_pause: Callable[[float], None]
+    ) -> None:
+        self.allow_pause: Final = allow_pause
+        """Keeps the connection while its client reads nothing for so many seconds."""
         self.peer: Final = link.peer(call)
         self.call: Final = call
         self._link: Final = link

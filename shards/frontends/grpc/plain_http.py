@@ -159,6 +159,11 @@ class PlainHttp:
 
     def _begin(self, request: h11.Request, events: list[Event]) -> None:
         given: dict[bytes, bytes] = dict(request.headers)
+        if b"content-length" in given and b"transfer-encoding" in given:
+            # A proxy before the node may see the request's end elsewhere (RFC 9112, section 6.1).
+            raise h11.RemoteProtocolError(
+                "the request has Content-Length and Transfer-Encoding: send only one"
+            )
         given[b"connection"] = b",".join(value for name, value in request.headers if name == b"connection")
         path = _ORIGIN.sub(b"/", request.target)
         may_upgrade = self._has_sockets and request.method == b"GET" and path.startswith(b"/v3")

@@ -6,6 +6,7 @@ fails, nothing else is affected.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, NoReturn
@@ -13,6 +14,7 @@ from typing import Any, Final, NoReturn
 import trio
 
 from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import SILENCE_S, HasSocketOptions, limit_silence
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, Poller, Transfer
 from quorate.router.links.tlslink import TlsTransfer
@@ -26,7 +28,7 @@ from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
 from quorate.shards.frontends.grpc.grpc_exchange import GrpcExchange
 from quorate.shards.frontends.grpc.link import FAILED, Direct, Link
-from quorate.shards.frontends.grpc.methods import Drain, Streaming, Unary
+from quorate.shards.frontends.grpc.methods import Streaming, Unary
 from quorate.shards.frontends.grpc.plain_http import Http
 from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -50,9 +52,12 @@ Plain = Callable[[Link, Call, CallLimits], Callable[[], Awaitable[None]]]
 class _Client:
     """A connection, and what is counted for it."""
 
-    __slots__ = ("denials", "limits", "link", "silent", "visit")
+    __slots__ = ("denials", "limits", "link", "patience_s", "silent", "stream", "visit")
 
-    def __init__(self, link: Link, visit: Visit) -> None:
+    def __init__(self, link: Link, visit: Visit, stream: HasSocketOptions) -> None:
+        self.stream: Final = stream
+        self.patience_s = 0.0
+        """The longest timeout of its sessions."""
         self.link: Final = link
         self.visit: Final = visit
         self.limits: Final = CallLimits(link)
@@ -60,6 +65,13 @@ class _Client:
         """Recent denials, by token, for which the gate would make the link wait again."""
         self.silent: set[int] = set()
         """The streams that had no request at the last look."""
+
+    def allow_pause(self, seconds: float) -> None:
+        """See :meth:`GrpcExchange.allow_pause`."""
+        if seconds > self.patience_s:
+            self.patience_s = seconds
+            if seconds > SILENCE_S:  # The system also ends a connection whose other end reads nothing.
+                limit_silence(self.stream, math.ceil(seconds))
 
 
 @uninterrupted
@@ -181,7 +193,7 @@ class Port:
         if unary is not None and message is not None:
             self._start(self._run, link, call, partial(self._answer, client, call, unary, message))
         elif streaming is not None:
-            exchange = GrpcExchange(link, call, client.limits)
+            exchange = GrpcExchange(link, call, client.limits, client.allow_pause)
             exchange.take(message, is_end)
             self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
         elif unary is not None or call.path in self._direct:
@@ -235,14 +247,7 @@ class Port:
 
     @staticmethod
     async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
-        link = client.link
-        with await client.limits.enter(call.path, message):
-            link.connection.answer(call, await unary(link.peer(call), message))
-            if call.unsent_bytes:
-                drain = Drain()
-                call.drained = drain.wake
-                link.flush()
-                await drain.wait(lambda: call.unsent_bytes)
+        await client.limits.serve(call, message, partial(unary, client.link.peer(call), message))
 
     @staticmethod
     async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
@@ -283,11 +288,12 @@ class Port:
         if not wire.queued_bytes:  # The client has read it before this task began, and more may be ready.
             link.push()
         while unread := wire.queued_bytes:
-            read = link.sent_bytes - unread
-            with trio.move_on_after(self._unread_s):
+            read, client = link.sent_bytes - unread, self._open.get(link)
+            unread_s = max(self._unread_s, client.patience_s if client and link.is_admitted else 0)
+            with trio.move_on_after(unread_s):
                 await wire.drained()
             if link.sent_bytes - wire.queued_bytes == read:
-                text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
+                text = f"the client has read none of {unread} bytes for {unread_s:g} s"
                 log.warning(f"connection of a client of {self._dialect.name} closed", reason=text)
                 self._close(link)
                 return
@@ -393,7 +399,7 @@ class Port:
             dialect=self._dialect,
         )
         self._next += 1
-        self._open[link] = _Client(link, visit)
+        self._open[link] = _Client(link, visit, stream)
         visit.end = partial(self._deny, link)
         if self._nursery is None or self._left is not None:  # The node stops.
             self._close(link)

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_OF_PLAIN_JOURNAL
 from quorate.router.wire.status import Database, DatabaseMember
 from quorate.shards.frontends.monitoring.versions import shown_release
+from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.telemetry.counts import Durations
 from quorate.shards.storage.database.growth import journal_bound
-from quorate.shards.storage.database.journal import RECOVER, Look, Report
+from quorate.shards.storage.database.journal import ACCEPTS_LOSS, FORMAT, Look, Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.reports import active_report, lacked_machines
 from quorate.shards.storage.database.roles import ACTIVE, STANDBY, Roles
@@ -38,7 +40,32 @@ class DatabaseProcess:
 
     @property
     def problem(self) -> str:
-        return self._roles.problem
+        return with_schema(self._roles.problem, self._schema)
+
+    @property
+    def warning(self) -> str:
+        return self._roles.warning or self._machines_warning() or self._format_warning()
+
+    def _format_warning(self) -> str:
+        """Covers the time from ``cluster upgrade`` to the first attempt to convert the journal."""
+        look, cache = self._roles.look, self._roles.follower.cache
+        if look is None or cache is None or look.format == FORMAT:
+            return ""
+        is_due = cache.identity.level >= LEVEL_OF_PLAIN_JOURNAL
+        return f"the journal is not yet converted to format {FORMAT}" if is_due else ""
+
+    def _machines_warning(self) -> str:
+        """A standby that lacks a machine takes over if no other can. Its node then refuses those calls."""
+        roles, look = self._roles, self._roles.look
+        reports = () if look is None or roles.role != ACTIVE else look.reports
+        for own in (one for one in reports if one.id == roles.id):
+            for other in reports:
+                if other.name != own.name and (lacked := ", ".join(lacked_machines(own, other))):
+                    return (
+                        f"the active process {own.name} lacks the machine {lacked} of {other.name}; if that "
+                        f"is in use, its calls fail: restart {own.name} with --machine"
+                    )
+        return ""
 
     @property
     def commits(self) -> Durations:
@@ -80,7 +107,7 @@ class DatabaseProcess:
 
     def describe(self) -> Database:
         roles = self._roles
-        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
+        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, self.problem
         recent_us = sorted(roles.recent_commits_us.copy())
         copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
         bound = None if copy_bytes is None else journal_bound(copy_bytes, roles.growth.recent_bytes)
@@ -102,8 +129,8 @@ class DatabaseProcess:
             "role": role,
             "cluster": None if look is None else look.head.cluster.hex(),
             "problem": problem or None,
-            "needs_recover": RECOVER in problem,
-            "lost_writes": roles.lost_writes or None,
+            "needs_recover": ACCEPTS_LOSS in problem,
+            "lost_writes": with_schema(roles.lost_writes, self._schema) or None,
             "takeover_s": roles.settings.takeover_ms / 1000,
             "lossless": roles.settings.is_lossless,
             "takeovers": roles.takeovers,

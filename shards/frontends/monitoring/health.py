@@ -77,7 +77,7 @@ def machines_lack(process: OnDatabase) -> str:
     lacked = ", ".join(process.lacked_machines)
     return lacked and (
         f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
-        "this process: start it with --machine"
+        "this process or fails the machine's calls: start it with --machine"
     )
 
 
@@ -152,6 +152,13 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
             f"its disk has only {disk.f_favail} free inodes, and the node exits when it cannot create a "
             "file; delete other files there before you stop another node"
         )
+    if node.database is not None and node.database.warning:
+        warnings.append(node.database.warning)
+    for address, alarms in node.etcd_alarms.items():
+        if raised := " and ".join(alarms()):
+            warnings.append(
+                f"the alarm {raised} blocks writes at its etcd API {address}; `etcdctl alarm disarm` ends it"
+            )
     settings = {} if node.engine.cluster is None else node.engine.cluster.settings
     limits = quotas(settings)  # A limit that was removed counts as reached until the next count.
     full = {

@@ -44,6 +44,10 @@ class OnDatabase(Protocol):
         """Why it can neither serve nor take over; empty if it can."""
 
     @property
+    def warning(self) -> str:
+        """What needs an operator, although the process serves; usually empty."""
+
+    @property
     def commits(self) -> Durations:
         """How long its commits took."""
 
@@ -100,6 +104,8 @@ class MeasuredNode(NamedTuple):
     certificates: CertificateNews
     etcd: dict[str, Callable[[], ApiCounts]]
     """The listeners for the etcd API, by address. They are added as soon as they exist."""
+    etcd_alarms: dict[str, Callable[[], list[str]]]
+    """By the same addresses: the names of the alarms that are raised in the key space."""
     grpc: Callable[[], ApiCounts] | None
     """None: the node does not serve the gRPC API."""
     database: OnDatabase | None = None

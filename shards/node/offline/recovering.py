@@ -31,9 +31,11 @@ from quorate.primitives.types.kv.machine import KvMachine
 from quorate.primitives.types.queue import machine as queue_machine
 from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.records import U64, encode_entry, wants_flush
-from quorate.primitives.wire.succession import is_successor
+from quorate.primitives.wire.succession import after_loss, is_successor
 from quorate.raftgroup.types import NOBODY, Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
+from quorate.router.session.settings import shortest_timeout_ms
 from quorate.router.shardmap import NodeInfo
+from quorate.shards.node.offline.key_leases import longest_ttl_ms
 from quorate.shards.node.offline.ownership import keep_only, slots_after
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.store import (
@@ -47,8 +49,9 @@ from quorate.shards.replica.interfaces.store import (
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
-from quorate.shards.replica.system.records import node_record, recover_record, state_query
-from quorate.shards.replica.system.state import ClusterState
+from quorate.shards.replica.system.records import node_record, recover_record, setting_record, state_query
+from quorate.shards.replica.system.state import ClusterState, Setting
+from quorate.shards.replica.system.timing import timing_of
 from quorate.shards.runtime.peers.membership import Admission, encode_admission
 
 _READ_BYTES: Final = 1 << 20
@@ -59,11 +62,8 @@ _ERA_S: Final = 1_704_067_200
 """The beginning of 2024. The clock must be right to the hour, not to the second."""
 _REVISION_BITS: Final = 23
 """A second counts for eight million revisions. Until 2058, floats of other languages can hold them."""
-_REVISIONS_SKIPPED: Final = 1 << 30
-"""At least so many, which the clock counts in two minutes. A larger skip would run ahead of the clock, so
-that the next restore could hand out the same revisions."""
 _SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
-"""So many if the clock is behind the stored revisions. It may be wrong by years."""
+"""At least so many if the clock is behind the stored revisions. It may be wrong by years."""
 NUMBERS_SKIPPED: Final = 1 << 40
 """Ids and positions skip so many, since only lost nodes may have known the last ones: more than a generator
 or queue hands out in 18 hours."""
@@ -92,10 +92,10 @@ class Remains(NamedTuple):
     """For a new group: the one whose older replica it is."""
 
 
-def first_revision(last: int, time_s: int) -> int:
+def first_revision(last: int, time_s: float) -> int:
     """The revision with which a cluster goes on at ``time_s``, if ``last`` is the highest one left."""
-    of_clock = time_s - _ERA_S << _REVISION_BITS
-    return max(of_clock, last + _REVISIONS_SKIPPED) if of_clock > last else last + _SKIPPED_WITHOUT_CLOCK
+    of_clock = int((time_s - _ERA_S) * (1 << _REVISION_BITS))
+    return after_loss(last, of_clock, _SKIPPED_WITHOUT_CLOCK)
 
 
 def sole_replica(identity: ReplicaIdentity, epoch: int) -> StoredReplica:
@@ -223,6 +223,7 @@ class Survivor:
             # It was removed from the cluster. A higher number is newer than the surviving state of group 0.
             if group < state.next_group:
                 del self._sources[group]
+        self._moving: Final = {slot for move in state.moves.values() for slot in move.slots}
         self.missing: Final = set(range(SLOTS))
         """The slots that no store has."""
         for source, stored in self._sources.values():
@@ -230,6 +231,8 @@ class Survivor:
         self._older: Final[dict[GroupId, set[int]]] = {}
         """The slots of each new group that an older replica becomes."""
         self._add_older()
+        self.lease_ms = shortest_timeout_ms(timing_of(state).election_ms)
+        """After :meth:`recover`: the longest lease that the old cluster is known to have granted."""
 
     def _best(self) -> dict[GroupId, tuple[str, StoredReplica]]:
         best: dict[GroupId, tuple[str, StoredReplica]] = {}
@@ -251,7 +254,7 @@ class Survivor:
     def _add_older(self) -> None:
         """Takes each missing slot from the replica that had it last."""
         # A move that is under way would give its slots to its target.
-        wanted = self.missing.difference(*(move.slots for move in self.state.moves.values()))
+        wanted = self.missing - self._moving
         if not wanted:
             return
         replicas = [(name, stored) for name, store in self._stores.items() for stored in store.replicas()]
@@ -291,7 +294,7 @@ class Survivor:
     def recover(
         self,
         cluster_id: bytes,
-        time_s: int,
+        time_s: float,
         known: Mapping[GroupId, int] = MappingProxyType({}),
         skipped: int = NUMBERS_SKIPPED,
     ) -> int:
@@ -318,7 +321,7 @@ class Survivor:
         self._drop_foreign(owners)
         next_group = max(self.state.next_group, max(replicas) + 1)
         next_replica = max(self.state.next_replica, max(replicas.values()) + 1)
-        report = [time_s, self.info.name, incarnation]
+        report = [int(time_s), self.info.name, incarnation]
         record = recover_record(
             self.node,
             cluster_id,
@@ -331,6 +334,8 @@ class Survivor:
         )
         is_known = self.info == self.state.shard_map.nodes[self.node]
         records = [record] if is_known else [record, node_record(self.info)]
+        if self.state.settings.get(Setting.PAUSED):  # The nodes that join would get no replicas.
+            records.append(setting_record(Setting.PAUSED, None))
         # Last, since everything before can be repeated.
         keep(SYSTEM_GROUP, replicas[SYSTEM_GROUP], records=records)
         return incarnation
@@ -338,14 +343,13 @@ class Survivor:
     def _drop_foreign(self, owners: list[int]) -> None:
         """Deletes a group's copy of slots that moved to another one after its replica had stopped. The group
         would refuse to take them again. Moves that are under way go on."""
-        moving = {slot for move in self.state.moves.values() for slot in move.slots}
         for stored in self._store.replicas():
             group = stored.identity.group
             if group == SYSTEM_GROUP:
                 continue
             with closing(self._applier(stored, self._store)) as applier:
                 slots = applier.slots.owned()
-                kept = {slot for slot in slots if owners[slot] == group or slot in moving}
+                kept = {slot for slot in slots if owners[slot] == group or slot in self._moving}
                 if len(kept) < len(slots):
                     keep_only(applier, kept, partial(self._flush, applier, stored), spared=self.state.moves)
 
@@ -372,7 +376,6 @@ class Survivor:
         every slot. The groups' own states say which slots they own, except for those on their way."""
         shard_map = self.state.shard_map
         owners, epochs = list(shard_map.owners), list(shard_map.epochs)
-        moving = {slot for move in self.state.moves.values() for slot in move.slots}
         new_epoch = 1 + max(epochs)
         lost: dict[GroupId, list[int]] = {
             group: [] for group in self.state.placements if group not in replicas
@@ -380,7 +383,7 @@ class Survivor:
         unused = GroupId(max(self.state.next_group, max(replicas) + 1))
         for slot, owner in enumerate(shard_map.owners):
             if slot in owned:
-                if slot not in moving:
+                if slot not in self._moving:
                     epochs[slot], owners[slot] = owned[slot]
                 continue
             group = GroupId(owner) if owner in lost else unused
@@ -440,6 +443,7 @@ class Survivor:
                 keep_only(applier, self._older[group], flush)
             flush()
             last_known = known.get(group, applier.revision)
+            self.lease_ms = max([self.lease_ms, *(one.timeout_ms for one in applier.sessions)])
             self._note_lost(stored, list(applier.slots.epochs), last_known, revision, skipped)
         applier.raise_revision(revision)
         slots = applier.slots.owned()
@@ -466,6 +470,7 @@ class Survivor:
         group, batch = stored.identity.group, self._batch()
         state = self._store.state(group, stored.epoch)
         for type_, prefix in instances(state, slots):
+            self.lease_ms = max(self.lease_ms, longest_ttl_ms(state, type_, prefix))
             if type_ == KvMachine.TYPE:
                 key = prefix + bytes((kv_versions.META,)) + kv_versions.LOST
                 row = kv_versions.add_lost(state.get(key) or b"", last, first)

@@ -25,6 +25,7 @@ from quorate.shards.node.offline.recovering import Survivor, sole_replica, store
 from quorate.shards.replica.group.applying import StateSink
 from quorate.shards.replica.interfaces.store import Batch, ReplicaIdentity, Store, StoreDamaged
 from quorate.shards.replica.system.machine import SystemMachine
+from quorate.shards.replica.system.node_labels import etcd_addresses
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import (
     admit_record,
@@ -67,6 +68,10 @@ class Restored(NamedTuple):
     """Sessions that ended."""
     tokens: int
     """Tokens that are valid again, as they were at the time of the backup."""
+    lease_ms: int
+    """The longest lease that the old cluster is known to have granted."""
+    etcd: list[str]
+    """The namespaces for which the old cluster served the etcd API."""
 
 
 def slots_missing(owned: Iterable[Iterable[int]]) -> list[int]:
@@ -86,17 +91,23 @@ class Restoring:
         """The epoch of each group's rows."""
         self._revisions: Final[dict[GroupId, int]] = {}
         """The revision of each group in the backup."""
+        self._lease_ms = 0
+        """The longest timeout of the sessions that were ended."""
         self._system = SystemMachine()
         """The state machine of the last applier of group 0."""
 
     def begin(self, group: GroupId) -> None:
         """Begins with a group's rows. If it had some already, they were read too early and are deleted."""
-        previous = self._epochs.get(group)
-        self._epochs[group] = 1 if previous is None else previous + 1
-        if previous is not None:
-            batch = self._batch()
-            batch.drop_state(group, previous)
-            self._write(batch)
+        previous = self._epochs.get(group, 0)
+        if previous:
+            self.drop(group)
+        self._epochs[group] = previous + 1
+
+    def drop(self, group: GroupId) -> None:
+        """Deletes the rows of a group."""
+        batch = self._batch()
+        batch.drop_state(group, self._epochs.pop(group))
+        self._write(batch)
 
     def add(self, group: GroupId, rows: Rows) -> None:
         """Adds rows to a group."""
@@ -106,13 +117,13 @@ class Restoring:
         self._write(batch)
 
     def finish(
-        self, name: str, store_id: bytes, cluster_id: bytes, saved_s: int, now_s: int, wishes: Wishes
+        self, name: str, store_id: bytes, cluster_id: bytes, saved_s: float, now_s: float, wishes: Wishes
     ) -> Restored:
         """Makes the node ``name`` the whole cluster ``cluster_id``. ``saved_s`` is the time at which the
         backup began. Raises :class:`StoreDamaged` if the backup cannot make up a cluster."""
         if SYSTEM_GROUP not in self._epochs:
             raise StoreDamaged("the backup lacks group 0")
-        skipped = max(1, now_s - saved_s) << _NUMBER_BITS
+        skipped = int(max(1.0, now_s - saved_s) * (1 << _NUMBER_BITS))
         for number, (group, epoch) in enumerate(self._epochs.items(), start=1):
             batch = self._batch()
             store_replica(batch, sole_replica(ReplicaIdentity(group, ReplicaId(number)), epoch))
@@ -126,7 +137,17 @@ class Restoring:
         replica = next(
             one.identity.replica for one in self._store.replicas() if one.identity.group == SYSTEM_GROUP
         )
-        return Restored(survivor.node, replica, cluster_id, incarnation, sessions=sessions, tokens=tokens)
+        members = survivor.state.members.values()
+        return Restored(
+            survivor.node,
+            replica,
+            cluster_id,
+            incarnation,
+            sessions=sessions,
+            tokens=tokens,
+            lease_ms=max(self._lease_ms, survivor.lease_ms),
+            etcd=sorted({namespace for one in members for namespace in etcd_addresses(dict(one.labels))}),
+        )
 
     # --- Groups -------------------------------------------------------------------------------------
 
@@ -149,6 +170,7 @@ class Restoring:
         own = {slot for slot, (_, owner) in owners.items() if owner == group}
         keep_only(applier, own, partial(self._flush, applier))
         sessions = applier.sessions
+        self._lease_ms = max([self._lease_ms, *(one.timeout_ms for one in sessions)])
         for at in range(0, len(sessions), _SESSIONS_A_STEP):
             ended = sessions[at : at + _SESSIONS_A_STEP]
             apply_whole(applier, [encode_expire(Expire(one.session_id, one.number)) for one in ended])

@@ -18,13 +18,13 @@ from quorate.primitives.registry import machines
 from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
 from quorate.primitives.types.machine.machine import MachineMachine
-from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import (
     SESSION_TIMEOUT_MS_MAX,
     SESSION_TIMEOUT_MS_MIN,
     SHARED_FRAME_BYTES_MAX,
 )
-from quorate.primitives.wire.operations import Operation, Refused
+from quorate.primitives.wire.operations import Operation, Refused, Space
 from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     COMMAND_HEADER_BYTES,
@@ -48,6 +48,8 @@ ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
 """Offset of the value in the answer to a query for an entry."""
 _SIZES_BYTES: Final = 6
 """In a batch, for each command: the lengths of its arguments (2 bytes) and of its body (4 bytes)."""
+NO_PRIMITIVE: Final = PrimitiveId(SlotId(1), Revision(0))
+"""An id that no primitive has."""
 UNKNOWN: Final = -1
 """The number of partitions is not known here."""
 PRIMITIVES_KEPT_MAX: Final = 4096
@@ -197,7 +199,7 @@ def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> No
                 table.is_severe or operation.takes_space(one, body)
                 for one, body in zip(args, bodies, strict=True)
             ]
-            if all(takes) and not (operation.replaces and refusal.code == Code.QUOTA):
+            if all(takes) and not _may_replace(operation, table):
                 raise refusal  # Its code is the answer to each of the commands.
             if any(takes):
                 raise Refused(Code.BAD_REQUEST, "some of its commands need space, and there is none")
@@ -261,14 +263,22 @@ def _takes_space(request: Command, operation: Operation, args: list[Any], table:
     that hold no data, such as locks, may get new names: programs need them to go on."""
     if request.type != Type.CATALOG or request.op != CatalogOp.CREATE:
         takes = operation.takes_space(args, request.body)
-        return takes and (table.full is not None or _grows(request, operation, table))
+        return takes and (not _may_replace(operation, table) or _grows(request, operation, table))
     return OPERATIONS[args[2]].takes_space and not _exists(request.slot, args, table)
+
+
+def _may_replace(operation: Operation, table: PartitionTable) -> bool:
+    """Whether the command is permitted without space if it only replaces a value. The log and the history
+    grow all the same, so a full disk permits that only if programs need it to go on."""
+    if not operation.replaces or (table.full is not None and table.is_severe):
+        return False
+    return table.full is None or operation.space == Space.NEEDED
 
 
 def _grows(request: Command, operation: Operation, table: PartitionTable) -> bool:
     """Whether the command may make its primitive larger: it does not replace a value by one that is no
     larger."""
-    if not operation.replaces or table.ask is None:
+    if table.ask is None:
         return True
     args = request.args[: len(query(request.type, operation.replaces).arguments)]
     answer = table.ask(
@@ -285,7 +295,8 @@ def _grows(request: Command, operation: Operation, table: PartitionTable) -> boo
             b"",
         )
     )
-    return answer[0] != Code.OK or max(0, len(answer) - ENTRY_AT) < len(request.body)
+    stored = len(answer) - ANSWER_HEADER.size - operation.head_bytes(args)
+    return answer[0] != Code.OK or max(0, stored) < len(request.body)
 
 
 def _check_waiting(request: Command, table: PartitionTable) -> None:

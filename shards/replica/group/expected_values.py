@@ -134,7 +134,6 @@ class ExpectedValues:
         get, keys, length_at = _EXPECTING[asked.type << 8 | asked.op]
         length = len(body)
         if length_at:
-            # Commands that an older release logged may have any arguments, see ``GroupDriver._is_taken``.
             given = args[length_at] if len(args) > length_at else None
             if type(given) is not int or not 0 < given < length:
                 return body

@@ -48,7 +48,7 @@ from quorate.shards.replica.group.timers import (
     next_timer_limit,
 )
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.interfaces.requests import NO_REPLY
+from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import Batch, StoredReplica, TimedGroups
 from quorate.shards.replica.messages.outbox import Outbox
@@ -151,6 +151,12 @@ class GroupDriver:
     def applied_inherited(self) -> bool:
         """Whether this replica leads, and has applied all entries of previous leaders."""
         return self.leadership.has_inherited(self.applying.applied)
+
+    @property
+    def has_applied_changes(self) -> bool:
+        """Whether this replica leads, and its state has all changes by administrators that may ever commit
+        before its next entry. Only then may a record be computed from the state of group 0."""
+        return self.applied_inherited and not self.intake.has_unapplied(NodePart.ADMIN)
 
     def step(self, message: Message) -> bool:
         """Takes another replica's message. Returns whether this round has something to do because of it."""

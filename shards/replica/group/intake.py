@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, Revision, SlotId
+from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, GroupId, NodeId, Revision, SlotId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import (
     BadRecord,
@@ -24,6 +24,7 @@ from quorate.primitives.wire.records import (
     Read,
     Record,
     Register,
+    SessionOp,
     Type,
     decode_batch,
     decode_command,
@@ -37,6 +38,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.shards.replica.group.admission import (
     MACHINE_TYPE,
+    NO_PRIMITIVE,
     PartitionTable,
     check_batch,
     check_command,
@@ -53,6 +55,32 @@ from quorate.shards.replica.group.reads import Reads
 from quorate.shards.replica.group.undelivered import takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY, NodePart, Origin
 from quorate.shards.replica.messages.outbox import Outbox
+
+_ONE_BY_ONE: Final = "the batch is refused, but a command of it was applied: send them one by one"
+
+
+def _fetching(refused: Command) -> Command:
+    """The CANCEL that fetches the answer to an earlier copy of a refused command.
+
+    The command itself must never be logged: a record ahead of it, such as a JOIN, may free its number, and it
+    would run unchecked. A CANCEL fetches results of the primitive that it names, so it names only one for
+    which the caller's right was checked."""
+    is_checked = refused.type > Type.SYSTEM and refused.primitive != CATALOG_ID
+    return Command(
+        session_id=refused.session_id,
+        number=refused.number,
+        slot=refused.slot,
+        epoch=refused.epoch,
+        sequence=refused.sequence,
+        acknowledged=refused.acknowledged,
+        primitive=refused.primitive if is_checked else NO_PRIMITIVE,
+        partition=refused.partition,
+        type=Type.SESSION,
+        op=SessionOp.CANCEL,
+        exceptions=refused.exceptions,
+        args=[],
+        body=b"",
+    )
 
 
 class Intake:
@@ -147,6 +175,10 @@ class Intake:
                     return
                 if not self._is_taken(command):
                     raise
+                if not isinstance(command, Command):
+                    raise Refused(Code.BAD_REQUEST, _ONE_BY_ONE) from None
+                command = _fetching(command)
+                data = encode_command(command)
         if held and slot in held:
             self.held.hold(slot, origin, data, outbox)
         elif self.openings.parked and slot in self.openings.parked:
@@ -159,10 +191,9 @@ class Intake:
             self.propose(data, command, origin, outbox)
 
     def _is_taken(self, command: Command | CommandBatch) -> bool:
-        """Whether these command numbers are in the log already. A command that this release refuses may have
-        been logged by an older one: then the group has its answer, and applying it again changes nothing."""
-        last = command.sequence if isinstance(command, Command) else command.sequence + len(command.args) - 1
-        return self._applier.session_table.is_taken(command, last)
+        """Whether the first command's number is applied already. A refused command may be the retry of one
+        that was accepted, before the disk was full or by an older release. Then the group has its answer."""
+        return command.sequence > 0 and self._applier.session_table.is_taken(command, command.sequence)
 
     def _submit_query(
         self, origin: Origin, data: bytes, outbox: Outbox, table: PartitionTable | None
@@ -248,6 +279,10 @@ class Intake:
         """The records that this leader has taken for the log and not applied, each with its request."""
         queued = [(record, origin) for _, record, origin in self.proposals]
         return [*self._applying.waiters.unapplied(), *queued]
+
+    def has_unapplied(self, part: int) -> bool:
+        """Whether this leader has taken a record from that part of a node, and not applied it."""
+        return any(origin.connection == part for _, origin in self._unapplied())
 
     def expire(self, numbers: Sequence[int]) -> None:
         """Queues the end of live sessions. Before each, it returns the elements that its client never got."""

@@ -28,6 +28,7 @@ from quorate.primitives.wire.records import (
     Move,
     Record,
     Register,
+    SessionOp,
     Type,
     encode_entry,
 )
@@ -102,7 +103,8 @@ class Waiters:
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
         """Remembers a command that was applied and will be answered later. ``number`` is that of its
         registration in this group. A retry replaces the request that came over the same connection."""
-        kind = self._attending if command.type == Type.SESSION else self._deferred
+        attends = command.type == Type.SESSION and command.op == SessionOp.ATTEND
+        kind = self._attending if attends else self._deferred
         waiting = kind.setdefault(number, {})
         key = command.slot, command.sequence
         if origin.connection == NodePart.NONE:
@@ -166,6 +168,7 @@ class Waiters:
 
     def pop_deferred(self, number: int, slot: int, sequence: int) -> tuple[Origin, ...]:
         """Returns the requests that a deferred reply goes to."""
+        found: tuple[Origin, ...] = ()
         for kind in (self._deferred, self._attending):
             waiting = kind.get(number)
             if waiting is not None and (slot, sequence) in waiting:
@@ -173,8 +176,8 @@ class Waiters:
                 self._forget_takes(number, (slot, sequence), origins)
                 if not waiting:
                     del kind[number]
-                return origins
-        return ()
+                found += origins
+        return found
 
     def pop_session(self, number: int) -> Iterator[Origin]:
         """Yields the requests of an ended session that waited for deferred replies."""

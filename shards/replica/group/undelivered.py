@@ -45,8 +45,12 @@ _LOST: Final = encode_answer(Code.LOST, 0)
 
 
 def takes_element(record: Record) -> bool:
-    """Whether a record removes an element from a queue."""
-    return type(record) is Command and record.type == QueueMachine.TYPE and record.op in (Op.POLL, Op.TAKE)
+    """Whether a record removes an element from a queue, or is a CANCEL, which may fetch a removed one."""
+    if type(record) is not Command:
+        return False
+    if record.type == Type.SESSION:
+        return record.op == SessionOp.CANCEL
+    return record.type == QueueMachine.TYPE and record.op in (Op.POLL, Op.TAKE)
 
 
 class Undelivered:

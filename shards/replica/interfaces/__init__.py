@@ -5,4 +5,5 @@ their own store, clock and random source; the engine is the same in both.
 - ``effects.py``: what the driver carries out after a round
 - ``requests.py``: the source of a request, and the log entry that takes it
 - ``settings.py``: timing and limits
+- ``database_flags.py``: how advice to operators names a cluster on a database
 """

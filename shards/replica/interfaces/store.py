@@ -13,6 +13,10 @@ class StoreFailed(Exception):
     """The store cannot write or sync. The node stops, since it could no longer keep its promises."""
 
 
+class StoreFull(StoreFailed):
+    """The disk has no room for the store, and the caller cannot wait for it."""
+
+
 class StoreDamaged(Exception):
     """The store lost or altered acknowledged records. The node refuses to serve."""
 

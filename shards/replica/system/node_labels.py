@@ -38,6 +38,16 @@ def service_of(labels: Labels, name: str) -> str:
     return dict(labels).get(f"{_SERVICE}{name}", "")
 
 
+def etcd_addresses(labels: Mapping[str, str]) -> dict[str, str]:
+    """The addresses of a node's etcd API, by namespace."""
+    found = {}
+    for label, address in labels.items():
+        service, _, namespace = label.partition("/")
+        if service == f"{_SERVICE}etcd":
+            found[namespace] = address
+    return found
+
+
 def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
     """The versions of each machine that all nodes have, except lost ones."""
     found: dict[str, frozenset[int]] | None = None

@@ -15,7 +15,7 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
-from quorate.shards.engine.balancing.majorities import groups_text, without_majority
+from quorate.shards.engine.balancing.majorities import no_majority_text, without_majority
 from quorate.shards.replica.system.hosts import NAME_TAKEN, host_of_node, with_its_processes
 from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 from quorate.shards.runtime.peers.handshake import Hello, Refusal, RefusalCode, decode_items
@@ -112,7 +112,7 @@ def objection_to_taking_name(state: ClusterState, theirs: Hello, up: Set[NodeId]
             f"for good, see `quorate recover --help`. `quorate member replace {name} --accept-loss` gives it "
             "up anyway"
         )
-    text = f"{groups_text(needy)} has no majority without the previous {name}: {remedy}"
+    text = f"{no_majority_text(needy)} without the previous {name}: {remedy}"
     return Refusal(RefusalCode.DISCONNECT, text)
 
 

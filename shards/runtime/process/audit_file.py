@@ -19,13 +19,14 @@ from typing import Final
 from quorate.router.tokens import without_secrets
 from quorate.shards.engine.access.audit import Caller, Outcome
 from quorate.shards.logs import log
+from quorate.shards.storage.store.foreign_folders import open_to_write
 
 WINDOW_S: Final = 10.0
 """Equal refusals within this time share a line."""
 REFUSALS_MAX: Final = 1000
 """Refusals that differ from one another within that time. Further ones are only counted."""
 REASON_CHARS_MAX: Final = 300
-_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK
+_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK
 """Without O_NONBLOCK, opening a pipe that nobody reads would never end."""
 _Refusal = tuple[Caller, str, str, str]
 """Caller, operation, target and reason."""
@@ -99,7 +100,7 @@ class AuditFile:
     # --- The file -----------------------------------------------------------------------------------
 
     def _open(self) -> int:
-        descriptor = os.open(self._path, _FLAGS, 0o600)
+        descriptor = open_to_write(self._path, _FLAGS)
         self._rest = b""
         try:
             found = os.fstat(descriptor)

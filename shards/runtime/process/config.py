@@ -179,6 +179,7 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
             accepts_tokens=config.accepts_tokens,
             protocols=("h2", "http/1.1") if config.etcd or config.grpc else (),
             check=NodeCertificateCheck(),
+            is_of_node=True,
             etcd_accepts_tls_1_2=config.etcd_settings.tls_min_version == "1.2",
         )
     except CertificateError as error:

@@ -13,8 +13,9 @@ The safety rules:
 3. After any error, timeout or warning about a replica, the writer reads the newest record, sends again what
    is missing, and appends a new record. Only that commit counts: a visible row may not be replicated yet.
    (``writer.py``)
-4. The writer keeps its latest records, which repair an asynchronous failover. If they do not reach back far
-   enough, it gives up. Of several servers on one timeline, it continues on only one. (``writer.py``)
+4. The writer keeps the latest records, also from before its takeover. They repair an asynchronous failover.
+   If they do not reach back far enough, it gives up. Of several servers on one timeline, it continues on only
+   one. (``writer.py``)
 5. No process takes over a journal that may lack acknowledged records. (``objection`` in ``journal.py``)
 6. A node that is cut off from the database stops, so that its clients look for another. A deposed one
    discards its cache. (``roles.py``)
@@ -27,6 +28,8 @@ Without input or output, so that the simulator runs them:
 - ``steps.py``: the contents of records
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps
 - ``writer.py``, ``follower.py``: append records, and replay them
+- ``kept.py``: the latest records, in memory
+- ``reports.py``, ``precedence.py``: which process is active, and which standby should succeed it
 - ``growth.py``: the bound of the journal's size
 
 With input and output:

@@ -19,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.replica.messages.checksum import crc32c
 from quorate.shards.storage.database.journal import Record
@@ -117,7 +118,7 @@ def _check_is_cache(path: Path) -> None:
         raise DirectoryRefused(
             f"{path} is the data directory of a Raft node, and with --database it would only be a cache: "
             "choose another --data, or leave it out; `quorate snapshot save` and `quorate snapshot restore "
-            "--database` move a cluster into a database"
+            f"{DATABASE_FLAGS}` move a cluster into a database"
         )
     others = [name for name in names if name not in ("lock", "lost+found") and not name.startswith(".")]
     if others and not (is_cache(path) and "lock" in names):

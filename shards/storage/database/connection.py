@@ -140,7 +140,10 @@ class DatabaseConnection:
         if code == _NOT_PERMITTED:
             return Refused(f"{text}; grant the role that right")
         if code == _LOCKED:  # A commit keeps its locks while it waits for a replica, even without its client.
-            return JournalError(f"{text}; if a synchronous replica is down, earlier commits wait for it")
+            return JournalError(
+                f"{text}; another session holds a lock (see pg_locks), or earlier commits wait for a "
+                "synchronous replica that is down"
+            )
         return JournalError(text)
 
     def _text(self, said: str) -> str:

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
-from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.replica.interfaces.store import StoreFull
 from quorate.shards.storage.database import steps
 from quorate.shards.storage.database.growth import Growth
 from quorate.shards.storage.database.journal import (
@@ -185,5 +185,5 @@ class Follower:
             batch.ranges = step.ranges
         while not batch.is_empty and not store.write(batch):
             if store.space.free < store.space.reserve:
-                raise StoreFailed("the disk of the cache is full: free some space, or choose another --data")
+                raise StoreFull("the disk of the cache is full: free some space, or choose another --data")
             await self._caches.sleep(STALL_MS)

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.succession import is_successor
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 
 T = TypeVar("T")
 
@@ -21,7 +22,9 @@ UNFINISHED: Final = 0
 """The timeline in the records of ``snapshot restore`` and ``recover``, except in their last one."""
 DIVERGED: Final = 1 << 62
 """A process reports to have seen this record if the journal has another one in place of one that it saw."""
-RECOVER: Final = "run `quorate recover --database`, which accepts the loss and raises the fencing tokens"
+ACCEPTS_LOSS: Final = "which accepts the loss and raises the fencing tokens"
+"""Marks a problem that only ``quorate recover`` ends."""
+RECOVER: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
 
 
 class JournalError(Exception):

@@ -20,6 +20,7 @@ from quorate.shards.storage.database.roles import ACTIVE, Roles
 
 RETRY_S: Final = 60.0
 """After an error."""
+_WAITING: Final = f"the journal gets format {FORMAT} once no dump or transaction uses it"
 
 
 class Migration:
@@ -31,21 +32,24 @@ class Migration:
         self._roles: Final = roles
         self._tell: Final = tell
         self._due_s = 0.0
-        self._is_waiting = False
 
     def step(self) -> None:
         """Converts the journal if its time has come. Call it after each report."""
+        roles = self._roles
+        if roles.look is not None and roles.look.format == FORMAT:
+            roles.warning = ""
         if not self._is_due():
             return
         try:
             if self._journal.migrate():
                 self._tell(f"the journal now has format {FORMAT}", False)
-            elif not self._is_waiting:
-                self._is_waiting = True
-                self._tell(f"the journal gets format {FORMAT} once no dump or transaction uses it", False)
+            elif roles.warning != _WAITING:
+                roles.warning = _WAITING
+                self._tell(_WAITING, False)
         except JournalError as error:
             self._due_s = time.monotonic() + RETRY_S
-            self._tell(f"converting the journal has failed, and is tried again in a minute: {error}", True)
+            roles.warning = f"converting the journal has failed, and is tried again in a minute: {error}"
+            self._tell(roles.warning, True)
 
     def _is_due(self) -> bool:
         roles = self._roles

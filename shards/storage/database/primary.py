@@ -30,6 +30,7 @@ import psycopg
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import JournalError, Refused
 from quorate.shards.storage.database.url import place_of, server_of, setting, without_secrets
 
@@ -258,7 +259,7 @@ def _dial(address: Parameters, known: int, besides: bytes) -> Primary:
         if timeline < known:
             raise JournalError(
                 f"it is on timeline {timeline}, not {known}, and so may be a previous primary; if it was "
-                "restored or upgraded, stop all processes and run `quorate recover --database`"
+                f"restored or upgraded, stop all processes and run {RECOVER_COMMAND}"
             )
         place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
         return Primary(connection, place, timeline, started)

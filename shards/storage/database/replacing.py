@@ -10,6 +10,7 @@ from __future__ import annotations
 import secrets
 
 from quorate.shards.storage.database.journal import UNFINISHED, Journal, Look, Record
+from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Cache, ShippingStore
 from quorate.shards.storage.database.steps import BODY_BYTES
 from quorate.shards.storage.database.writer import Writer
@@ -20,7 +21,7 @@ async def seize(journal: Journal, look: Look) -> Writer:
     head = look.head
     takeover = Record(head.seq + 1, secrets.token_bytes(16), head.cluster, head.base, UNFINISHED)
     await journal.append(takeover, head.writer, look.timeline)
-    return Writer(journal, head.writer, takeover, look.timeline, kept_bytes=0)
+    return Writer(journal, KeptRecords(0), takeover, look.timeline)
 
 
 async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:

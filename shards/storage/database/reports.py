@@ -16,7 +16,7 @@ def active_report(look: Look | None) -> Report | None:
 
 
 def lacked_machines(report: Report, active: Report | None) -> list[str]:
-    """The machines of users that only ``active`` knows. If one is in use, a takeover ends the process."""
+    """The machines of users that only ``active`` knows. After a takeover, the process cannot run them."""
     told = Ports.decode(report.ports)
     if active is None or told.format == 1:  # Older releases do not name their machines.
         return []

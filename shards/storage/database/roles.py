@@ -36,7 +36,7 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Durations
 from quorate.shards.storage.database import steps
-from quorate.shards.storage.database.follower import Caches, Follower
+from quorate.shards.storage.database.follower import Caches
 from quorate.shards.storage.database.growth import Growth
 from quorate.shards.storage.database.journal import (
     UNFINISHED,
@@ -52,8 +52,9 @@ from quorate.shards.storage.database.journal import (
     objection,
     witness,
 )
+from quorate.shards.storage.database.kept import KEPT_BYTES, KeepingFollower
 from quorate.shards.storage.database.shipping import SLICE_BYTES, ShippingStore
-from quorate.shards.storage.database.writer import KEPT_BYTES, Deposed, Writer
+from quorate.shards.storage.database.writer import Deposed, Writer
 
 if TYPE_CHECKING:
     from random import Random
@@ -166,16 +167,23 @@ class Roles:
         self._clock: Final = clock
         self._random: Final = random
         self.growth: Final = Growth()
-        self.follower: Final = Follower(journal, host, seen, self.growth)
+        self.follower: Final = KeepingFollower(journal, host, seen, self.growth, settings.kept_bytes)
         self._look_due_ms = 0
+        self._failed_takeover = ""
+        """Why the last takeover was not committed, until the journal gets another record. Reads succeed
+        while commits wait for a replica, and must not make the process look ready."""
         self.id: Final = random.randbytes(16)
         self.role = LOADING
         self.problem = ""
         """Why the process can neither serve nor take over at present; empty if it can."""
+        self.warning = ""
+        """Why the journal's conversion is overdue. ``migration.py`` sets it."""
         self.doubt = ""
         """The node sets it if a client has seen more. That is normal if this process was deposed."""
         self.lost_writes = ""
         """The same, once this process has proven to be the active one."""
+        self.gives_way = False
+        """Whether another standby should take over first. ``precedence.py`` sets it."""
         self.wants_reports = False
         """The node sets it to have all reports read again before its next sync ends."""
         self.look: Look | None = None
@@ -274,12 +282,14 @@ class Roles:
                     self._look_due_ms = 0
                     continue
                 if await follower.follow(look.head):
+                    self._failed_takeover = ""
                     is_old = has_failed and follower.last == look.head  # From before the outage.
                     heard_ms = now_ms() - (min(look.head_age_ms, counted_ms) if is_old else 0)
                 has_failed = False
-                is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
+                is_silent = self._has_waited(asked_ms - heard_ms)
                 taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
-                self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
+                # Only now, or an error that repeats would be logged each time.
+                self._set_problem(problem or self._failed_takeover)
                 if taken is not None:
                     return taken
                 if follower.is_behind:
@@ -294,6 +304,13 @@ class Roles:
                 self._failed(error)
                 await self._host.sleep(RETRY_MS)
                 heard_ms, has_failed = max(heard_ms, now_ms() - counted_ms), True
+
+    def _has_waited(self, silent_ms: int) -> bool:
+        """Whether the journal has been silent long enough for this process to take over."""
+        settings, has_resigned = self.settings, self.follower.has_resigned
+        if self.gives_way:  # Not for ever: the other standby may be unable to append.
+            return silent_ms >= settings.gone_ms + (0 if has_resigned else settings.takeover_ms)
+        return has_resigned or silent_ms >= settings.takeover_ms
 
     def _failed(self, error: JournalError) -> None:
         self.errors += 1
@@ -333,19 +350,14 @@ class Roles:
         takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
         try:
             await self._journal.append(takeover, head.writer, look.timeline)
-        except JournalError:
+        except JournalError as error:
             if (await self._report()).head == head:
+                self._failed_takeover = str(error)
                 raise
             return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
-        writer = Writer(
-            self._journal,
-            former=head.writer,
-            takeover=takeover,
-            timeline=look.timeline,
-            kept_bytes=settings.kept_bytes,
-            body_bytes=settings.body_bytes,
-        )
+        self._failed_takeover = ""
+        writer = Writer(self._journal, follower.kept, takeover, look.timeline, settings.body_bytes)
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
     # --- As the active process ----------------------------------------------------------------------

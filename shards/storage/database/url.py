@@ -102,6 +102,9 @@ def server_of(parameters: Mapping[str, str]) -> str:
     ports = setting(parameters, "port")
     if not all(map(_is_host, hosts.split(","))) or not all(map(_is_port, ports.split(","))):
         return "…"
+    if "," in ports and hosts.count(",") == ports.count(","):
+        pairs = zip(hosts.split(","), ports.split(","), strict=True)
+        return ",".join(f"{host}{port and ':'}{port}" for host, port in pairs)
     return f"{hosts or 'this host'}{ports and ':'}{ports}"
 
 

@@ -6,12 +6,11 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import Journal, JournalError, Look, Record
+from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Message
-from quorate.shards.storage.database.steps import BODY_BYTES, RECORD_BYTES, bodies_of
-
-KEPT_BYTES: Final = 64 << 20
-"""The writer keeps this much of its acknowledged records, for a database that loses them in a failover."""
+from quorate.shards.storage.database.steps import BODY_BYTES, bodies_of
 
 
 class Deposed(Exception):
@@ -24,15 +23,13 @@ class Writer:
     def __init__(
         self,
         journal: Journal,
-        former: bytes,
+        kept: KeptRecords,
         takeover: Record,
         timeline: int,
-        kept_bytes: int = KEPT_BYTES,
         body_bytes: int = BODY_BYTES,
     ) -> None:
-        """``takeover``: its first record, which is committed behind one by ``former``, on ``timeline``."""
+        """``takeover``: its first record, which is committed behind the last of ``kept``, on ``timeline``."""
         self._journal: Final = journal
-        self._kept_max: Final = kept_bytes
         self._body_bytes: Final = body_bytes
         self.timeline = timeline
         """The timeline of the server that has acknowledged the last record."""
@@ -42,10 +39,9 @@ class Writer:
         """The last record that was added."""
         self._began = 0
         """The record with which the last copy began."""
-        self._before = takeover.seq - 1, former
-        """The record before those that are kept."""
-        self._kept: Final = deque([takeover])
-        self._kept_bytes = RECORD_BYTES
+        self._kept: Final = kept
+        """The records up to ``acknowledged``."""
+        kept.add(takeover)
         self._unsent: Final[deque[Record]] = deque()
         """Records that are not acknowledged. The first may have been sent."""
 
@@ -89,27 +85,22 @@ class Writer:
         self._acknowledge()
 
     def _acknowledge(self) -> None:
-        record = self.acknowledged = self._unsent.popleft()
-        self._kept.append(record)
-        self._kept_bytes += len(record.body) + RECORD_BYTES
-        while self._kept_bytes > self._kept_max:
-            dropped = self._kept.popleft()
-            self._kept_bytes -= len(dropped.body) + RECORD_BYTES
-            self._before = dropped.seq, dropped.writer
+        self.acknowledged = self._unsent.popleft()
+        self._kept.add(self.acknowledged)
 
     async def repair(self, look: Look) -> int:
         """Sends the records that the journal lacks, and returns how many of them were acknowledged before.
-        They keep their timeline, so no standby takes over while some are missing.
+        They keep their writer and their timeline, so no standby takes over while some are missing.
 
         Raises :class:`Deposed` and :class:`JournalError`.
         """
-        head, me = look.head, self._last.writer
+        head = look.head
         if look.is_copy or head.cluster != self._last.cluster:
             raise Deposed("the database was restored or recovered")
         if look.timeline < self.timeline:
             raise JournalError(
                 f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
-                "be a previous primary; if it was restored or upgraded, run `quorate recover --database`"
+                f"be a previous primary; if it was restored or upgraded, run {RECOVER_COMMAND}"
             )
         if look.timeline == self.timeline and head.seq < self.acknowledged.seq:
             # Two replicas of one server get the same timeline when each is promoted. If this writer went on
@@ -118,18 +109,17 @@ class Writer:
             raise JournalError(
                 f"the server lacks writes that were acknowledged on its timeline {self.timeline}, so it may "
                 "be a second primary; if the server that has them is gone for good, promote a replica of "
-                "this one, and this process sends them again; if it was restored, run `quorate recover "
-                "--database`"
+                f"this one, and this process sends them again; if it was restored, run {RECOVER_COMMAND}"
             )
-        if head.seq < self._before[0]:
+        former = self._kept.writer_of(head.seq)
+        if former is None:
             raise Deposed("the database has lost more records than this process has kept")
-        if head.writer != (self._before[1] if head.seq == self._before[0] else me):
+        if head.writer != former:
             raise Deposed("another process has taken over")
-        former = head.writer
         for record in (*self._kept, *self._unsent):
             if record.seq > head.seq:
                 await self._journal.append(record, former, look.timeline)
-                former = me
+                former = record.writer
         return max(0, self.acknowledged.seq - head.seq)
 
     async def confirm(self, timeline: int) -> None:

@@ -32,7 +32,8 @@ from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.system.hosts import NAME_TAKEN
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.storage.store.own_files import ASIDE, give_to_owner
+from quorate.shards.storage.store.foreign_folders import give_to_owner, refuse_links
+from quorate.shards.storage.store.own_files import ASIDE, is_entered, is_written
 from quorate.shards.storage.store.small_file import (
     NEW_SUFFIX,
     SmallFileDamaged,
@@ -427,8 +428,9 @@ def _sync_path(path: Path) -> None:
 
 def _locked(path: Path) -> DirectoryLock:
     """Every writer holds this lock, so its release is the one place to hand over what root has written."""
+    refuse_links(path, is_entered)
     try:
-        return DirectoryLock(path / "lock", partial(give_to_owner, path))
+        return DirectoryLock(path / "lock", partial(give_to_owner, path, is_written))
     except AlreadyLocked as locked:
         if locked.holder == os.getpid():
             text = f"{path} is already open in this process: share that node, or use another directory"

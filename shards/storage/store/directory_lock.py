@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.forks import close_in_children, keep_in_children
 
 _PROCESSES: Final = Path("/proc")
@@ -57,7 +58,7 @@ class DirectoryLock:
 
 
 def _lock(path: Path, *, again: bool = True) -> int:
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = open_to_write(path, os.O_RDWR)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         os.ftruncate(descriptor, 0)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.replica.interfaces.store import StoreFailed
+from quorate.shards.storage.store.foreign_folders import open_to_write
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
@@ -21,7 +22,7 @@ class NotesFile:
     def __init__(self, path: Path) -> None:
         """Raises :class:`StoreFailed`."""
         try:
-            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            self._descriptor = open_to_write(path, os.O_RDWR)
         except OSError as error:
             raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
 

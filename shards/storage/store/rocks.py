@@ -37,7 +37,14 @@ from rocksdict import (
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index, ReplicaId, Term
-from quorate.shards.replica.interfaces.store import Batch, StateView, StoreDamaged, StoredReplica, StoreFailed
+from quorate.shards.replica.interfaces.store import (
+    Batch,
+    StateView,
+    StoreDamaged,
+    StoredReplica,
+    StoreFailed,
+    StoreFull,
+)
 from quorate.shards.storage.store.background_threads import BackgroundThreads
 from quorate.shards.storage.store.batch import FAMILIES, LOG, META, STATE, STATE_RANGE, RocksBatch
 from quorate.shards.storage.store.cursors import Cursor
@@ -75,6 +82,7 @@ manual_wal_flush=true
 sync, and the sync thread hands them to the system. This saves the engine a system call for each round. A
 killed process loses its unsynced writes, as after a power failure; those were not acknowledged."""
 
+_NO_SPACE: Final = "No space left on device"
 _OLDEST_LOG: Final = "min-log-number-to-keep"
 _THREADS: Final = BackgroundThreads(Env)
 
@@ -97,13 +105,22 @@ class StoreSettings:
     share, get a lower priority."""
     is_cache: bool = False
     """Whether the database is never opened again, and so needs no write-ahead log."""
+    is_offline: bool = False
+    """Whether a command uses the store, and no node. A full disk then raises :class:`StoreFull`. A node waits
+    for space instead, and reports that; a command would hang."""
+
+
+OFFLINE: Final = StoreSettings(is_offline=True)
 
 
 class RocksStore:
     """See :class:`quorate.shards.replica.interfaces.store.Store`. All methods except :meth:`sync` must be
     called on one thread."""
 
-    def __init__(self, directory: StoreDirectory, database: Rdict, space: DiskSpace) -> None:
+    def __init__(
+        self, directory: StoreDirectory, database: Rdict, space: DiskSpace, *, is_offline: bool = False
+    ) -> None:
+        self._is_offline: Final = is_offline
         self._directory: Final = directory
         self.space: Final = space
         self._notes: Final = NotesFile(directory.path / "times")
@@ -149,7 +166,12 @@ class RocksStore:
         exists = prepare(directory)
         required = repair_log(directory, _oldest_log(directory)) if exists else 0
         try:
-            store = cls(directory, _open(directory, settings, is_new=not exists), space)
+            store = cls(
+                directory,
+                _open(directory, settings, is_new=not exists),
+                space,
+                is_offline=settings.is_offline,
+            )
         except Exception as error:
             raise _open_failure(directory, error) from error
         try:
@@ -232,12 +254,13 @@ class RocksStore:
         RocksDB refuses the write because it is behind, or if the disk is full. The caller then tries the same
         batch again, before any other.
 
-        Raises :class:`StoreFailed`, :class:`StoreDamaged`.
+        Raises :class:`StoreFailed`, :class:`StoreDamaged`. If the store is offline, a full disk raises
+        :class:`StoreFull`.
         """
         if not isinstance(batch, RocksBatch):
             raise InvariantViolation("a batch of another store")
         self._check(batch)
-        if not self._pacer.is_due():
+        if not self._pacer.is_due() and not self._waits_in_vain():
             self._refused = batch
             return False
         rows = WriteBatch(raw_mode=True)
@@ -257,16 +280,20 @@ class RocksStore:
                 _put_all(rows, key, value, handles[STATE])
         size = rows.size_in_bytes()
         if not self.space.has_room(size):
+            if self._is_offline:
+                raise self._full()
             self._refused = batch
             return False
         try:
             self._database.write(rows, self._unsynced)
         except Exception as error:
             if _is_refusal(error):
+                if self._waits_in_vain():
+                    raise self._full() from error
                 self._refused = batch
                 self._pacer.refused(size)
                 return False
-            if _is_pause(error):
+            if _is_pause(error) and not self._is_offline:
                 self._refused = batch
                 return False
             raise self.failure(error) from error
@@ -280,6 +307,17 @@ class RocksStore:
         for group in batch.destroyed:
             self._logs.pop(group, None)
         return True
+
+    def _waits_in_vain(self) -> bool:
+        """Whether an offline store is behind because a flush or a compaction has failed. A write then raises
+        the cause, except for a compaction that lacked space."""
+        return self._is_offline and _number(self._database, "background-errors") > 0
+
+    def _full(self) -> StoreFull:
+        return StoreFull(
+            f"the disk of {self._directory.path} has no space left for the store: free some or use a larger "
+            "disk, and run the command again"
+        )
 
     def write_limit(self) -> int | None:
         """The bytes a second that RocksDB accepts while compactions are behind; 0 if it accepts no writes,
@@ -313,13 +351,15 @@ class RocksStore:
 
     def sync(self) -> None:
         """Makes every written batch durable. Blocks, and lets other threads run; waits while the disk is
-        full. Raises :class:`StoreFailed`; then all writes since the last sync may be lost, even if a later
-        sync succeeds."""
-        if not self.space.wait_for_room():
+        full, unless the store is offline. Raises :class:`StoreFailed`; then all writes since the last sync
+        may be lost, even if a later sync succeeds."""
+        if not self._is_offline and not self.space.wait_for_room():
             raise StoreFailed("the node stops while its disk is full")
         try:
             self._database.flush_wal(True)
         except Exception as error:
+            if self._is_offline and _NO_SPACE in str(error):
+                raise self._full() from error
             raise StoreFailed(f"the sync failed: {error}") from error
 
     def synced(self, round_number: int) -> None:
@@ -361,6 +401,8 @@ class RocksStore:
         if isinstance(error, StoreFailed | StoreDamaged):
             return error
         text = str(error)
+        if self._is_offline and _NO_SPACE in text:
+            return self._full()
         return self.damaged(text) if _is_damage(text) else StoreFailed(text or type(error).__name__)
 
     def damaged(self, reason: str) -> StoreDamaged:
@@ -406,6 +448,8 @@ class RocksStore:
             except Exception as error:
                 failed = failed or error
         if failed is not None and not _is_pause(failed):  # The synced log has what no table could take.
+            if self._is_offline and _NO_SPACE in str(failed):
+                raise self._full() from failed
             text = f"the database cannot be closed: {failed}"
             raise (self.damaged(text) if _is_damage(str(failed)) else StoreFailed(text)) from failed
 
@@ -458,7 +502,7 @@ def _is_pause(error: Exception) -> bool:
     few seconds by itself. A write to its own log that failed is another matter: it cannot go on after that.
     """
     text = str(error)
-    return "No space left on device" in text and ".log:" not in text
+    return _NO_SPACE in text and ".log:" not in text
 
 
 def _is_damage(text: str) -> bool:

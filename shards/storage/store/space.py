@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.storage.store.foreign_folders import open_to_write
 
 _MIB: Final = 1 << 20
 RESERVE_BYTES_MAX: Final = 256 * _MIB
@@ -130,7 +131,7 @@ class DiskSpace:
     def keep(self) -> None:
         """Creates the file that keeps space. May take long on a file system that cannot reserve space. Raises
         ``OSError``."""
-        descriptor = os.open(self._file, os.O_WRONLY | os.O_CREAT, 0o600)
+        descriptor = open_to_write(self._file, os.O_WRONLY)
         try:
             os.posix_fallocate(descriptor, 0, self.reserve // _KEPT_DIVISOR)
         except OSError:

@@ -23,6 +23,7 @@ public class Scenarios {
     record User(String name, int age, List<String> tags) {}
 
     static final Option BRIEFLY = Option.timeout(Duration.ofMillis(200));
+    static final Option PATIENTLY = Option.timeout(Duration.ofSeconds(30));
     static Quorate client;
 
     public static void main(String[] arguments) throws Exception {
@@ -91,6 +92,28 @@ public class Scenarios {
         assert jobs.take().attempt() == 3;
     }
 
+    static void interrupts() {
+        var jobs = client.workQueue("interrupted", Integer.class, Option.attempts(1));
+        jobs.submit(1);
+        fails(CancelledException.class, () -> jobs.work(Duration.ZERO, task -> {
+            Thread.currentThread().interrupt();
+        }));
+        assert Thread.interrupted() && jobs.stats().completed() == 0;
+        fails(InterruptedException.class, () -> jobs.work(Duration.ZERO, task -> {
+            throw new IllegalStateException(new InterruptedException());
+        }, PATIENTLY));
+        assert Thread.interrupted() && jobs.take(PATIENTLY).attempt() == 1;
+        var log = client.log("interrupted log", Long.class);
+        log.append(1L);
+        try (var entries = log.consume("me")) {
+            long index = entries.next().index();
+            Thread.currentThread().interrupt();
+            fails(CancelledException.class, entries::hasNext);
+            assert Thread.interrupted();
+            for (int turn = 0; turn < 20; turn++) assert log.saved("me").orElse(index) == index;
+        }
+    }
+
     static CompletableFuture<Void> loss(Held held) {
         var lost = new CompletableFuture<Void>();
         held.onLost(() -> lost.complete(null));
@@ -134,6 +157,61 @@ public class Scenarios {
         assert Thread.interrupted() && client.lock("lock").acquire().isValid();
     }
 
+    static void consumers() {
+        var log = client.log("shared", Long.class);
+        long first = log.append(0L);
+        log.appendMany(LongStream.range(1, 250).boxed().toList());
+        try (var entries = log.consume("threads")) {
+            entries.next();
+            CompletableFuture.runAsync(() -> { for (int n = 1; n < 249; n++) entries.next(); }).join();
+            assert log.saved("threads").orElse(first) == first;
+            entries.next();
+            assert log.saved("threads").orElseThrow() == first + 248;
+        }
+        try (var entries = log.consume("stream", PATIENTLY).stream()) {
+            assert entries.parallel().anyMatch(it -> log.saved("stream").orElse(first) <= it.index());
+        }
+    }
+
+    static void keys() {
+        byte[] key = {1, 2};
+        var map = client.map("bytes", byte[].class, Long.class);
+        var counters = client.counterMap("counters", byte[].class);
+        var any = client.sortedMap("any", Object.class, Long.class);
+        map.put(key, 5L);
+        counters.add(key, 5);
+        any.putMany(Map.of(key, 5L, 7, 8L));
+        var keys = List.of(key);
+        var all = List.of(map.getMany(keys), map.waitFor(keys), counters.getMany(keys), any.getMany(keys));
+        for (var found : all) {
+            assert found.get(key) == 5 && found.keySet().contains(key.clone()) && found.size() == 1;
+        }
+        assert any.getMany(List.of(7)).get(7) == 8 && any.getMany(List.of(7)).get(7L) == 8;
+    }
+
+    static void namespaces() {
+        try (var byUrl = Quorate.builder().url(System.getenv("QUORATE_URL") + "/a/b%2Fc#d+%zz/").connect();
+             var byName = Quorate.builder().namespace("a/b/c#d+%zz").connect()) {
+            assert byUrl.counter("c").increment() == 1 && byName.counter("c").increment() == 2;
+        }
+    }
+
+    /** It runs without a cluster. */
+    static void stalls() {
+        var value = client.value("v", byte[].class);
+        var writes = Stream.generate(() -> value.async().set(new byte[1_000_000])).limit(40).toList();
+        assert fails(OverloadedException.class, writes.get(39)::join).retry() == Retry.SAFE;
+        fails(OverloadedException.class, client.counter("c")::get);
+        assert !writes.get(0).isDone();
+    }
+
+    /** It runs without a cluster. */
+    static void unreached() {
+        for (var said = ""; !said.contains("no node can be reached: 127.0.0.1"); ) {
+            said = fails(TimedOutException.class, () -> client.counter("c").get(BRIEFLY)).getMessage();
+        }
+    }
+
     static void connects() { client.reach(); }
 
     static void outage() throws Exception {
@@ -144,6 +222,8 @@ public class Scenarios {
         var take = client.queue("empty", Long.class).async().take();
         var results = client.map("m" + UUID.randomUUID(), String.class, Long.class);
         var result = results.async().waitFor(List.of("a"));
+        var latch = client.latch("g" + UUID.randomUUID());
+        var opened = latch.async().await();
         var tail = client.log("empty log", Long.class).tail();
         assert tail.poll(Duration.ofMillis(200)).isEmpty();
         value.set(1L);
@@ -156,6 +236,8 @@ public class Scenarios {
         unsent.join();
         results.put("a", 1L);
         assert result.join().get("a") == 1;
+        latch.countDown();
+        opened.join();
         fails(UnavailableException.class, tail::next); // A second one would have a gap.
         assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
     }

@@ -23,7 +23,9 @@ from quorate.ops.backups.archive import (
     chunk_path,
 )
 from quorate.ops.backups.retention import backups_in, next_backup, remove_old
+from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
+from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.engine.snapshots.backups import StateHead, encode_state_end, encode_state_head
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
@@ -116,11 +118,12 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
 
     new = configs(tmp_path / "new", "n1", groups=16)
     data = Path(new["n1"].data)
-    _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5))
+    _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5), lock_wait_s=0)
     assert restored.sessions > 0
     async with members(new) as replicas, replicas["n1"].client() as client:
         with trio.fail_after(120):
             during_moves = (await saving.save(client, directory)).path
+            assert restoring.verify(during_moves).entries < 2 * summary.entries, "a restore adds no entries"
             await check(client)
             async with client.lock("lock") as grant:
                 assert grant.token > token
@@ -137,13 +140,43 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
     assert restoring.newest(directory) == during_moves
 
     new = configs(tmp_path / "newer", "n7")
-    restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes())
+    restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes(), lock_wait_s=0)
     async with members(new) as replicas, replicas["n7"].client() as client:
         with trio.fail_after(120):
             assert [await client.counter(name).get() for name in COUNTERS] == list(range(len(COUNTERS)))
             assert [await client.map("map").get(key) for key in KEYS] == [{"of": key} for key in KEYS]
             async with client.lock("lock") as grant:
                 assert grant.token > token
+
+
+@pytest.mark.long("scenarios")
+@pytest.mark.cluster
+async def test_a_backup_restores_though_a_group_was_removed_while_it_was_saved(tmp_path: Path) -> None:
+    backup, kinds = tmp_path / "cluster.backup", []
+    values = {key: os.urandom(400_000) for key in KEYS}
+    async with members(configs(tmp_path, "n1")) as replicas, replicas["n1"].client() as client:
+        await client.map("map").put_many(values)
+        with trio.fail_after(120), backup.open("wb") as file:
+            writer = BackupWriter(file, None)
+
+            async def add(kind: int, content: bytes) -> None:
+                writer.add(kind, content)
+                kinds.append(kind)
+                if kinds == [Kind.ABOUT, Kind.GROUP, Kind.ROWS]:
+                    await administer(client, "group-remove", -1, 1)
+                    await until_slots_rest(client)
+
+            await saving.Saving(client, add, lambda _: None).run()
+            writer.end()
+    assert kinds.count(Kind.GROUP) > kinds.count(Kind.GROUP_END), "the removal has cut off a group"
+
+    new = configs(tmp_path / "new", "n1")
+    summary, _ = restoring.restore(backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
+    assert summary.groups == 2
+    async with members(new) as replicas, replicas["n1"].client() as client:
+        with trio.fail_after(120):
+            assert {key: await client.map("map").get(key) for key in KEYS} == values
+            assert set((await client.shard_map()).groups) - {0} == {2, 3}
 
 
 @pytest.mark.cluster
@@ -285,12 +318,12 @@ def test_a_failed_restore_leaves_the_directory_as_it_was(backup: Path, tmp_path:
     backup.write_bytes(backup.read_bytes()[:-1])
     data = tmp_path / "data"
     with pytest.raises(BackupDamaged):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert not data.exists()
     data.mkdir()
     (data / "rocks").mkdir()
     with pytest.raises(Failure, match="has a store already"):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert (data / "rocks").exists()
 
 
@@ -303,7 +336,7 @@ def test_what_a_killed_restore_has_left_serves_no_node_and_is_replaced(backup: P
     with pytest.raises(DirectoryRefused, match="run `quorate snapshot restore` again"):
         StoreDirectory.open(data, "n1")
     with pytest.raises(Failure, match="lacks 16384 of 16384 slots"):  # So it began anew.
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert os.listdir(data) == []
 
 
@@ -450,5 +483,5 @@ def test_a_restore_refuses_a_directory_with_data_of_a_further_process(
     (data / "+2").mkdir()
     (data / "+2" / left).touch()
     with pytest.raises(Failure, match="may have the last copy"):
-        restoring.restore(backup, data, "n1", Wishes())
+        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
     assert (data / "store").exists()

@@ -166,6 +166,32 @@ async def test_removing_a_node_says_what_the_cluster_does_not_survive_any_more(
     assert printed.out == "" and text in printed.err and bool(text) == bool(printed.err)
 
 
+@pytest.mark.parametrize("background", [False, True])
+async def test_the_warning_counts_a_removal_that_began_meanwhile(
+    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str], background: bool
+) -> None:
+    class Overtaken(Cluster):
+        async def admin(self, operation: str, *arguments: Any) -> Any:
+            return {**await super().admin(operation, *arguments), "also_leaving": [2]}
+
+    enter(Overtaken())
+    assert await member.remove("n3", background=background) == 0
+    assert "only n1 keeps the data" in capsys.readouterr().err
+
+
+async def test_a_replacement_promises_no_data_that_a_new_node_cannot_get(
+    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    class Stuck(Cluster):
+        async def admin(self, operation: str, *arguments: Any) -> Any:
+            return {**await super().admin(operation, *arguments), "without_quorum": [1]}
+
+    enter(Stuck())
+    await member.replace("n3", accept_loss=True)
+    said = capsys.readouterr().err
+    assert "does not bring those groups back" in said and "can be started again" not in said
+
+
 async def test_commands_name_the_next_step(
     enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -192,7 +192,7 @@ async def test_a_range_ends_when_its_map_is_deleted(port: LocalPort) -> None:
         await of.delete()
         if again:
             await of.put("new", 1)
-        with pytest.raises(Deleted, match="'m' was deleted while a range of it was read"):
+        with pytest.raises(Deleted, match="'m' was deleted while"):
             await pages.__anext__()
 
 

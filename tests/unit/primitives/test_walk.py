@@ -5,8 +5,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import LINEARIZABLE
 from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.reference import Reference, Resolved
+from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.pages import encode_page
 
 
@@ -14,19 +17,22 @@ class Port:
     """Partitions with so many rows each, two in a page. A query takes a second of the test's clock."""
 
     def __init__(self, sizes):
+        self.gathering = Gathering()
         self.keys = [[bytes((at, row)) for row in range(size)] for at, size in enumerate(sizes)]
 
     async def partitions(self, ref):
+        ref.resolve(Resolved(PrimitiveId(0, 1), len(self.keys), b""))
         return len(self.keys)
 
-    async def query(self, ref, op, args, *, partition, read):
+    async def query(self, ref, op, args, *, key, partition, read):
         await trio.sleep(1)
         rows = [(key, b"") for key in self.keys[partition] if key > args[0]]
         return SimpleNamespace(result=encode_page(rows, min(2, args[1]), 1000))
 
 
 async def walked(port, most=None):
-    walk = Walk(port, None, 0, lambda key, row: key, values=False, read=LINEARIZABLE, most=most)
+    ref = Reference("", "x", 0, None, None)
+    walk = Walk(port, ref, 0, lambda key, row: key, values=False, read=LINEARIZABLE, most=most)
     return [key async for key in walk]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, SessionLost
 from quorate.primitives.types.work_queue.handle import Task, TaskInfo, Work, WorkQueue, WorkStats
@@ -175,6 +175,64 @@ async def test_a_worker_goes_on_after_it_lost_its_lease(pair: Pair) -> None:
         await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     assert taken == ["late"]
+
+
+async def lose(pair: Pair, task: Task, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes the first client lose a task with a limit of 2 s."""
+    if how == "lease":
+        pair.near.lose()
+    elif how == "timeout":  # Only by the client's clock, as after an outage.
+        monkeypatch.setattr(LocalPort, "clock_seconds", lambda _: 3.0)
+    else:
+        await pair.other.remove(task.id)
+        assert how == "removal" or not await task.extend(2)
+
+
+@pytest.mark.parametrize("how", ["lease", "timeout", "refusal", "removal"])
+@pytest.mark.parametrize("is_waiting", [False, True])
+async def test_a_lost_task_that_is_never_finished_frees_its_place(
+    pair: Pair, how: str, is_waiting: bool, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    await pair.queue.submit_many(range(2))
+    tasks = pair.queue.work(limit=2)
+    skipped = await anext(tasks)
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lose, pair, skipped, how, monkeypatch)
+            if not is_waiting:
+                await wait_all_tasks_blocked()
+            assert (await anext(tasks)).token > skipped.token
+    assert skipped.is_done, "it keeps no lease alive"
+    await skipped.complete()
+    with trio.move_on_after(60):
+        await anext(tasks)
+        pytest.fail("one task has freed two places")
+
+
+async def test_a_block_keeps_its_place_beyond_the_timeout(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    await pair.queue.submit_many(range(2))
+    tasks = pair.queue.work(limit=2)
+    async with await anext(tasks) as slow:
+        await lose(pair, slow, "timeout", monkeypatch)
+        with trio.move_on_after(60):
+            await anext(tasks)
+            pytest.fail("the worker runs two blocks")
+    assert (await anext(tasks)).value == 1
+
+
+async def test_a_late_extension_keeps_the_lease_alive(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    await pair.queue.submit_many(range(2))
+    tasks = pair.queue.work(limit=2)
+    late = await anext(tasks)
+    await lose(pair, late, "timeout", monkeypatch)
+    with trio.fail_after(60):
+        await anext(tasks)
+    assert await late.extend(None) and not late.is_done
+    assert await late.complete() and late.is_done
 
 
 async def test_a_task_whose_time_limit_is_over_cannot_be_finished(pair: Pair) -> None:

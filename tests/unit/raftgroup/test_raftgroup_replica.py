@@ -143,7 +143,7 @@ def test_a_reply_to_a_former_leader_is_not_sent_in_a_later_term() -> None:
 
 def test_follower_that_lacks_what_it_acknowledged_stops() -> None:
     made, _ = replica(1)
-    with pytest.raises(InvariantViolation, match="lost entries"):
+    with pytest.raises(InvariantViolation, match=r"lost entries.*replace the node"):
         made.step(message(MessageKind.HEARTBEAT, TWO, 1, commit=2))
 
 

@@ -16,6 +16,7 @@ from quorate.router.addresses import ClusterUrl, parse_url, split_address
         ("quorate://localhost", ("localhost:7400",), ""),
         ("quorate://a:1,b:2,a:1/team", ("a:1", "b:2"), "team"),
         ("quorate://[::1]:7401/a%20b", ("[::1]:7401",), "a b"),
+        ("quorate://a:1/a/b%2Fc#d+%zz/", ("a:1",), "a/b/c#d+%zz"),  # As in the tests of Go and Java.
     ],
 )
 def test_a_url_is_parsed(url: str, addresses: tuple[str, ...], namespace: str) -> None:
@@ -37,10 +38,9 @@ def test_a_url_is_parsed(url: str, addresses: tuple[str, ...], namespace: str) -
         ("quorate://a:99999", "host:port"),
         ("quorate://a:0", "host:port"),
         ("quorate://a:", "has no port after the colon"),
-        ("quorate://a:1/x/y", "one namespace"),
         ("quorate://a:1/%00", "control character"),
         ("quorate://a:1/" + "x" * 600, "at most 512"),
-        ("quorate://a:1/#part", "'#'"),
+        ("quorate://a:1#part", "'#'"),
         ("quorate://a:1/?colour=red", "unknown option 'colour'"),
         ("quorate://a:1/?nonsense", "options are not of the form"),
         ("quorate://a:1/?ca=ca.crt", "'ca' needs TLS: begin the URL with quorates://"),

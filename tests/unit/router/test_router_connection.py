@@ -22,7 +22,14 @@ from quorate.router.wire.connection import (
     encode_refused,
     encode_welcome,
 )
-from quorate.router.wire.frames import VERSION, FrameKind, encode_control, encode_frame, encode_requests
+from quorate.router.wire.frames import (
+    VERSION,
+    FrameKind,
+    NoFrame,
+    encode_control,
+    encode_frame,
+    encode_requests,
+)
 
 WELCOME = Welcome(VERSION, b"c" * 16, 3, b"b" * 16, 7)
 
@@ -71,6 +78,12 @@ def test_a_forbidden_frame_is_a_local_error_for_its_sender_and_a_protocol_error_
         receiver.state = state
         with pytest.raises(ProtocolError):
             list(receiver.receive(encode_frame(kind, b"")))
+
+
+def test_a_frame_of_http2_counts_as_another_protocol() -> None:
+    client, _ = greeted()
+    with pytest.raises(NoFrame):
+        list(client.receive(b"\x00\x00\x12\x04" + bytes(0x1204 + 4)))
 
 
 def test_frames_before_the_handshake_have_a_lower_limit() -> None:

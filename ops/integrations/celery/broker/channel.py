@@ -286,8 +286,7 @@ class Channel(StdChannel):
             connection.topology.adopt_queue(queue)
             if queue in connection.auto_deleted:
                 connection.topology.make_temporary(queue, AUTO_DELETE_SECONDS, needs_user=True)
-            tasks = connection.topology.work_queue(queue)
-            supply = Prefetcher(connection.cluster, connection.inbox, connection.outcomes, tasks)
+            supply = connection.prefetcher(queue)
         self.deliveries.add(Consumer(self.deliveries, tag, supply, callback, no_ack=bool(no_ack)))
         return tag
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final, Protocol
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from quorate.ops.integrations.celery.broker.calls import (
     BrokerGone,
@@ -23,16 +23,26 @@ from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.publishing import Publisher
-from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
-from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands, keeper_of
+from quorate.ops.integrations.celery.broker.shared_queues import Outcomes, Prefetcher
+from quorate.ops.integrations.celery.broker.topology import (
+    Topology,
+    is_for_commands,
+    is_reply_queue,
+    keeper_of,
+)
+from quorate.ops.integrations.chores import Chore
 from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import Outage, call_later
 from quorate.ops.integrations.parts import parts_of
+from quorate.primitives.errors import ClientClosed
 from quorate.primitives.handles.handle import LeaseState
 from quorate.router.blocking.handles_generated import Client
 
 CHECK_SECONDS: Final = 0.25
 """How often a connection looks for lost messages and for an outage while its session is not connected."""
+WAKE_SECONDS: Final = 5.0
+"""How often a connection with consumers looks for delayed messages that are late; sooner with a short
+``eta_lead``."""
 
 _connections: Final[WeakSet[ConnectionState]] = WeakSet()
 
@@ -49,7 +59,7 @@ class OpenChannel(Protocol):
 
 
 class ConnectionState:
-    """It has no socket and no thread of its own: it uses the process's client."""
+    """It has no socket of its own: it uses the process's client."""
 
     def __init__(self, client: Any, cluster: Client, options: Options, outage: Outage) -> None:
         self.client: Final = client
@@ -67,6 +77,8 @@ class ConnectionState:
         self.auto_deleted: Final[set[str]] = set()
         """The shared queues that were declared with ``auto_delete``."""
         self.channels: Final[list[OpenChannel]] = []
+        self._consumed: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
+        self._waker: Final = Chore(self._wake, min(max(1.0, options.eta_lead / 2), WAKE_SECONDS))
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
         self._session_state: str = LeaseState.CONNECTED
@@ -121,6 +133,23 @@ class ConnectionState:
             with connection_errors():
                 self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
             self._session_watch.add_done_callback(lambda _: self._check_messages())
+
+    def prefetcher(self, queue: str) -> Prefetcher:
+        """Returns the supply for a new consumer of a shared queue."""
+        supply = Prefetcher(self.cluster, self.inbox, self.outcomes, self.topology.work_queue(queue))
+        if not is_reply_queue(queue):
+            with self.inbox.changed:
+                self._consumed[supply] = queue
+            self._waker.start()
+        return supply
+
+    def _wake(self) -> None:
+        with self.inbox.changed:
+            if self.is_closed:
+                raise ClientClosed("the connection is closed")
+            queues = set(self._consumed.values())
+        for queue in queues:
+            self.delayed.wake(queue, self.options.eta_lead, self.options.call_timeout)
 
     def _on_state(self, state: str) -> None:
         self._session_state = state

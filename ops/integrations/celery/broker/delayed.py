@@ -1,4 +1,4 @@
-"""Finds Celery's tasks that wait for their time, so that a revocation reaches them in the cluster.
+"""Finds Celery's tasks that wait for their time, to revoke them in the cluster and to wake them on time.
 
 The sorted map ``celery/delayed`` has the id of each such task until it is due. The value has its number in
 each of its queues, or None if the queue must be searched: a transaction submits the task, or several messages
@@ -7,11 +7,20 @@ have its id. A user without the right to this map does without it.
 The next worker discards a task that was revoked here, and marks it as REVOKED. Some revocations reach only
 running workers: those of tasks that are due, those with a ``destination`` or by stamped headers, and those of
 tasks sent with ``task_protocol = 1`` or by an older release of Quorate.
+
+An ETA is a time on the wall clock, but a delay stands still during an outage. So the map also has an *alarm*
+for each delayed message, whose key has the queue, the ETA and the message's number. Consumers read the alarms
+that are due, and make those messages ready that are still delayed. The keys are bytes and the values empty
+dicts, so older releases pass over them.
 """
 
 from __future__ import annotations
 
+import hashlib
+import struct
 import sys
+import time
+import zlib
 from collections.abc import Iterator, Mapping
 from functools import partial
 from itertools import compress
@@ -21,7 +30,7 @@ from kombu import serialization
 from kombu.utils.json import dumps, loads
 
 from quorate.ops.integrations.celery.broker.calls import logger
-from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of
+from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of, time_of
 from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands
 from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.outages import TRANSIENT
@@ -33,6 +42,12 @@ SECONDS_MIN: Final = 1.0
 """A task that is due sooner is not noted."""
 WINDOW: Final = 200
 """Calls that are under way at a time."""
+ALARM_MARGIN_S: Final = 86_400.0
+"""An alarm outlives its delay by this much, since the queue's group may be down while the map's is not."""
+_ALARM: Final = struct.Struct(">16sQQ")
+"""A digest of the queue's name, the ETA in ms, and the message's number."""
+_UNKNOWN: Final = 1 << 63
+"""With a hash of its id, this stands for the number of a message that a transaction submits."""
 _REVOKED: Final = "quorate_revoked"
 """A header."""
 
@@ -40,6 +55,26 @@ _REVOKED: Final = "quorate_revoked"
 def _key(id: object) -> str:
     """An id may also be a UUID or a number. A long one is cut, and shares its note with others."""
     return str(id).encode(errors="replace")[:KEY_BYTES_MAX].decode(errors="ignore")
+
+
+def _alarm(queue: str, seconds: float, number: int = 0) -> bytes:
+    return _ALARM.pack(hashlib.sha256(queue.encode()).digest(), max(0, int(seconds * 1000)), number)
+
+
+def _eta(headers: Mapping[str, Any]) -> float:
+    """The ETA in seconds of the wall clock; 0 if there is none."""
+    at = time_of(headers.get("eta"))
+    return 0.0 if at is None else at.timestamp()
+
+
+def _alarm_of(queue: str, headers: Mapping[str, Any], number: int | None) -> bytes:
+    return _alarm(queue, _eta(headers), number or _UNKNOWN | zlib.crc32(_key(headers.get("id")).encode()))
+
+
+def _alarms_of(queue: str, task: Any) -> set[bytes]:
+    """The two alarms that a task of a work queue may have."""
+    headers = headers_of(task.value)
+    return {_alarm_of(queue, headers, number) for number in (task.id, None)}
 
 
 class Delayed:
@@ -52,13 +87,39 @@ class Delayed:
 
     def note(self, envelope: Envelope, numbers: Mapping[str, int | None], timeout: float) -> None:
         """Notes a message if it is such a task. It is sent already, so a failure raises no error."""
-        if numbers and envelope.due_in >= SECONDS_MIN and (id := envelope.headers.get("id")) is not None:
-            try:
+        if not numbers or envelope.due_in < SECONDS_MIN:
+            return
+        id = envelope.headers.get("id")
+        text = "an outage may delay the task %r, and a revocation may reach only running workers: %s"
+        try:
+            if id is not None:
                 self._put(_key(id), dict(numbers), envelope.due_in, timeout)
-            except PermissionDenied as error:
-                logger.debug("a revocation of the task %r will reach only running workers: %s", id, error)
-            except TRANSIENT as error:
-                logger.warning("a revocation of the task %r will reach only running workers: %s", id, error)
+            for queue, number in numbers.items() if envelope.delay else ():
+                # An alarm without a number costs a search. It expires first, unless time has stood still.
+                ttl = time_to_live(envelope.delay + (ALARM_MARGIN_S if number else 0))
+                self._map.put(_alarm_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
+        except PermissionDenied as error:
+            logger.debug(text, id, error)
+        except TRANSIENT as error:
+            logger.warning(text, id, error)
+
+    def wake(self, queue: str, lead: float, timeout: float) -> None:
+        """Makes the delayed messages ready whose ETA is less than ``lead`` seconds away."""
+        horizon = time.time() + lead - SECONDS_MIN  # The cluster gets the first chance.
+        tasks, is_searched = self._topology.work_queue(queue), False
+        each: Any = partial(call_each, self._client, WINDOW, timeout=timeout)
+        due = partial(
+            self._map.range, _alarm(queue, 0), _alarm(queue, horizon), limit=WINDOW, timeout=timeout
+        )
+        while keys := list[Any](key for key, _ in due()):
+            numbers = [_ALARM.unpack(key)[2] for key in keys]
+            if max(numbers) >= _UNKNOWN and not is_searched:
+                found, is_searched = tasks.tasks(timeout=timeout), True
+            else:
+                found = each(tasks.get, [(number,) for number in numbers if number < _UNKNOWN])
+            delayed = (task for task in found if task and task.state == "delayed")
+            each(tasks.retry, ((task.id,) for task in delayed if _eta(headers_of(task.value)) <= horizon))
+            self._forget(keys, timeout)
 
     def _put(self, key: str, numbers: dict[str, Any], seconds: float, timeout: float) -> None:
         while not self._map.put_if_absent(key, numbers, ttl=time_to_live(seconds), timeout=timeout):
@@ -84,6 +145,7 @@ class Delayed:
             own = [task for task in searched if task and _is_among(task.value, wanted)]
             removed = each(tasks.remove, [(task.id,) for task in own])
             yield queue, [task.value for task in compress(own, removed)]
+            self._forget([key for task in own for key in _alarms_of(queue, task)], timeout)
         self._forget(list(found), timeout)
 
     def forget_queue(self, queue: str, timeout: float) -> None:
@@ -92,9 +154,12 @@ class Delayed:
             notes: list[tuple[Any, Any]] = list(self._map.items(timeout=timeout))
         except PermissionDenied:
             return
-        if own := {key for key, numbers in notes if numbers.keys() == {queue}}:
-            tasks = self._topology.work_queue(queue).tasks(timeout=timeout)
-            self._forget([*own - {_key(headers_of(task.value).get("id")) for task in tasks}], timeout)
+        own = {key for key, numbers in notes if numbers.keys() == {queue}}
+        own |= {key for key, _ in notes if isinstance(key, bytes) and key[:16] == _alarm(queue, 0)[:16]}
+        if own:
+            for task in self._topology.work_queue(queue).tasks(timeout=timeout):
+                own -= {_key(headers_of(task.value).get("id")), *_alarms_of(queue, task)}
+            self._forget([*own], timeout)
 
     def _forget(self, ids: list[Any], timeout: float) -> None:
         call_each(self._client, WINDOW, self._map.remove, zip(ids), timeout=timeout)

@@ -21,7 +21,7 @@ _OF_KOMBU: Final = (
 )
 """kombu itself reads these from the transport's options."""
 _WITHOUT_EFFECT: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
-"""Options of other brokers that a project may keep: Quorate always confirms, never polls, and has
+"""Options of other brokers that a project may keep: Quorate always confirms, pushes messages, and has
 sessions."""
 
 

@@ -94,9 +94,8 @@ class Topology:
         self._options: Final = options
         self._timeout: Final = options.call_timeout
         self._map: Final = client.sorted_map(f"{options.prefix}topology", pinned=True)
-        self._types: Final[dict[str, str]] = {}
-        self._bound: Final[dict[str, set[tuple[str, str]]]] = {}
-        """The exchanges that this connection has declared, with the keys and queues that it has bound."""
+        self._exchanges: Final[dict[str, tuple[str, set[tuple[str, str]]]]] = {}
+        """The exchanges that this connection has declared: the type, and the keys and queues it has bound."""
         self._declared: Final[dict[str, dict[str, Any]]] = {}
         """The shared queues that this connection has declared. A publish to one of them needs no read."""
         self._handles: Final[dict[str, WorkQueue]] = {}
@@ -146,38 +145,41 @@ class Topology:
         """Creates an exchange. Raises PreconditionFailed if it exists with another type."""
         if kind not in EXCHANGE_TYPES:
             raise ValueError(f"the exchange {exchange!r} has the type {kind!r}; use direct, topic or fanout")
-        key = _path("exchange", exchange, "type")
-        if exchange not in self._types and self._map.get(key, timeout=self._timeout) is None:
-            self._map.put_if_absent(key, kind, timeout=self._timeout)
+        if exchange not in self._exchanges:
+            self._create_exchange(exchange, kind)
         if (found := self.type_of(exchange)) != kind:
-            del self._types[exchange]  # The user may delete the exchange and try again.
-            self._bound.pop(exchange, None)
+            self._exchanges.pop(exchange, None)  # The user may delete the exchange and try again.
             raise PreconditionFailed(
                 f"the exchange {exchange!r} has the type {found!r}, not {kind!r}; delete it, or use another"
                 " name"
             )
-        self._bound.setdefault(exchange, set())
+        self._exchanges.setdefault(exchange, (kind, set()))
+
+    def _create_exchange(self, exchange: str, kind: str) -> None:
+        key = _path("exchange", exchange, "type")
+        if self._map.get(key, timeout=self._timeout) is None:
+            self._map.put_if_absent(key, kind, timeout=self._timeout)
 
     def _declare_again(self, exchange: str) -> None:
         """Repeats this connection's declarations, which kombu does not, after a deletion or a restore."""
-        self.declare_exchange(exchange, self._types.pop(exchange))
-        for key, queue in list(self._bound[exchange]):
+        kind, bound = self._exchanges[exchange]
+        self._create_exchange(exchange, kind)
+        for key, queue in list(bound):
             if queue in self._declared:
                 self.bind(exchange, key, queue)
 
     def type_of(self, exchange: str) -> str:
         """Returns an exchange's type. Raises NotFound."""
-        if exchange not in self._types:
-            kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._timeout)
-            if kind is None:
-                raise _no_exchange(exchange)
-            self._types[exchange] = str(kind)
-        return self._types[exchange]
+        if exchange in self._exchanges:
+            return self._exchanges[exchange][0]
+        kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._timeout)
+        if kind is None:
+            raise _no_exchange(exchange)
+        return str(kind)
 
     def delete_exchange(self, exchange: str) -> None:
         """Removes an exchange and its bindings."""
-        self._types.pop(exchange, None)
-        self._bound.pop(exchange, None)
+        self._exchanges.pop(exchange, None)
         for parts, _ in list(self._below("exchange", exchange)):
             self._remove("exchange", exchange, *parts)
 
@@ -185,12 +187,13 @@ class Topology:
         """Binds a shared queue. Raises NotFound."""
         self.type_of(exchange)
         self._set(_path("exchange", exchange, "binding", key, queue), self.require_queue(queue))
-        if exchange in self._bound:
-            self._bound[exchange].add((key, queue))
+        if exchange in self._exchanges:
+            self._exchanges[exchange][1].add((key, queue))
 
     def unbind(self, exchange: str, key: str, queue: str) -> None:
         self._remove("exchange", exchange, "binding", key, queue)
-        self._bound.get(exchange, set()).discard((key, queue))
+        if exchange in self._exchanges:
+            self._exchanges[exchange][1].discard((key, queue))
 
     def bindings(self) -> list[tuple[str, str, str]]:
         """Returns the exchange, the key and the queue of each binding of a shared queue."""
@@ -207,7 +210,7 @@ class Topology:
         rows = {tuple(parts): value for parts, value in self._below("exchange", exchange)}
         kind, to_log = rows.pop(("type",), None), rows.pop(("log",), False)
         if kind is None:
-            if exchange not in self._bound or exchange not in self._types:
+            if exchange not in self._exchanges:
                 raise _no_exchange(exchange)
             self._declare_again(exchange)
             return self.route(exchange, key)

@@ -46,7 +46,11 @@ class Alarms:
 
     def known(self) -> list[Alarm]:
         """The alarms that this node knows."""
-        return self._with_disk(_alarms(self._view.known().alarms))
+        return self._with_disk(self.raised())
+
+    def raised(self) -> list[Alarm]:
+        """Those of them that stay until they are disarmed."""
+        return _alarms(self._view.known().alarms)
 
     def _with_disk(self, alarms: list[Alarm]) -> list[Alarm]:
         own = Alarm(int(self._engine.node), NO_SPACE)

@@ -62,10 +62,12 @@ class Cluster:
                 address = engine.settings.services.get(service, "")
             else:
                 address = service_of(state.members[number].labels, service)
+            # A process on a database has no port for peers.
+            peer = info.peer_address if database is None else address or info.client_address
             yield {
                 "ID": int(number),
                 "name": info.name if database is None else database.name,
-                "peerURLs": [f"{scheme}://{info.peer_address}"],
+                "peerURLs": [f"{scheme}://{peer}"],
                 "clientURLs": [f"{scheme}://{address}"] if address else [],
             }
         # Clients that take their endpoints from this list need the standbys.

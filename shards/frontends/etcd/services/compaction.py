@@ -26,6 +26,7 @@ from quorate.shards.frontends.etcd.space import FIRST, KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.config import EtcdSettings
+from quorate.shards.storage.store.foreign_folders import open_to_write
 
 COUNT_S: Final = 2.0
 """How often revisions are counted."""
@@ -104,7 +105,8 @@ class ByAge:
 
     def _write(self, text: str) -> None:
         new = self._file.with_name(f"{self._file.name}.new")
-        new.write_text(text)
+        with open(open_to_write(new), "w") as file:
+            file.write(text)
         new.replace(self._file)
 
 

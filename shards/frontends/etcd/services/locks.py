@@ -66,7 +66,9 @@ class _Place(NamedTuple):
     lease: int
     created: int
     put: int
-    """The revision at which this call put the key; 0: the lease had the lock before, so the key must stay."""
+    """The revision at which this call put the key."""
+    had_lock: bool = False
+    """The lease had the lock before this call, so the key must stay."""
 
 
 class Queues:
@@ -92,15 +94,17 @@ class Queues:
         put = EtcdPut(key, value or b"", lease)
         again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
         async with self._entering:
-            revision, outcome = await self._space.transact(
-                EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
-            )
-        if outcome.held:
-            return _Place(key, lease, revision, revision)
-        created: int = outcome.results[1].entries[0].create_revision
-        before = EtcdRange(*below(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1)
-        must_wait = (await patiently(partial(self._space.range, before))).page.entries
-        return _Place(key, lease, created, revision if must_wait else 0)
+            # A caller that gives up now must still learn what to remove. Each request has a time limit.
+            with trio.CancelScope(shield=True):
+                revision, outcome = await self._space.transact(
+                    EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
+                )
+                if outcome.held:
+                    return _Place(key, lease, revision, revision)
+                created: int = outcome.results[1].entries[0].create_revision
+                before = EtcdRange(*below(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1)
+                ahead = (await self._space.range(before)).page.entries
+        return _Place(key, lease, created, revision, had_lock=not ahead)
 
     @asynccontextmanager
     async def _withdrawing(self, place: _Place) -> AsyncIterator[None]:
@@ -108,7 +112,7 @@ class Queues:
         try:
             yield
         except (trio.Cancelled, Failure):
-            if place.put > self._given_up.get(place.key, 0):
+            if not place.had_lock and place.put > self._given_up.get(place.key, 0):
                 self._given_up[place.key] = place.put
                 with trio.CancelScope(shield=True):
                     async with self._removing:
@@ -137,9 +141,16 @@ class Queues:
         async with self._withdrawing(place):
             await self._lines.wait(self._space, name, place.created)
             found = await patiently(partial(self._space.range, EtcdRange(place.key)))
-        if [entry.create_revision for entry in found.page.entries] != [place.created]:
+        if [entry.mod_revision for entry in found.page.entries] == [place.put]:
+            return found.revision
+        # A later call of this lease may have put the key. If that one gives up, its removal must miss.
+        again = EtcdPut(place.key, b"", place.lease, flags=EtcdFlag.KEEP_VALUE)
+        revision, outcome = await self._space.transact(
+            EtcdTransaction((_created_at(place.key, place.created),), (again,))
+        )
+        if not outcome.held:
             raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
-        return found.revision
+        return revision
 
     # --- Lock -----------------------------------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypedDict
 
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.wire.answers import Cluster, ClusterMember, DiskSpace
 from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup
 from quorate.shards.engine.balancing.nodes import ZONE
@@ -128,6 +129,8 @@ class Copies(NamedTuple):
     """Whether a group cannot elect a leader until a node returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
     """By node: the groups in which it has lacked the same entries for seconds."""
+    have_majorities: bool = False
+    """Whether every group is known to have a majority on connected nodes."""
 
 
 def longest_part(call: Mapping[str, Any]) -> str:
@@ -166,7 +169,7 @@ def reasons(
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
     found = [] if database is None else [*_about_database(database), *_about_processes(database)]
     copies = copies or Copies()
-    found += _about_away(own, nodes, away, is_on_database=database is not None, is_stuck=copies.is_stuck)
+    found += _about_away(own, nodes, away, cluster, copies, is_on_database=database is not None)
     found += [*_about_nodes(own, nodes), *_about_groups(groups, leaderless), *_about_rules(copies.misplaced)]
     found += _about_behind(nodes, copies.behind)
     if circles:
@@ -180,7 +183,7 @@ def reasons(
             )
         )
     if cluster is not None:
-        found += _about_changes(cluster, database is not None)
+        found += [*_about_changes(cluster, database is not None), *_about_emptied(cluster, groups)]
         if database is None:
             found += [*_about_lost(cluster, leaderless), *_about_zones(cluster["nodes"])]
     found += _about_settings(settings or {}, "nodes" if database is None else "processes")
@@ -260,7 +263,11 @@ def _about_processes(database: Database) -> list[Reason]:
     found, processes = [], database["processes"]
     if not database["standbys"]:
         is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
-        until = "one has caught up" if is_coming else "a process starts. Start another on the same database"
+        until = (
+            "one has caught up"
+            if is_coming
+            else "a process starts. Start another on this database and schema"
+        )
         found.append(
             Reason(
                 "warning",
@@ -294,7 +301,8 @@ def _about_processes(database: Database) -> list[Reason]:
                 Reason(
                     "warning",
                     f"{one['name']} lacks the machine {_join(one['lacked_machines'])}.",
-                    "If that machine is in use, a takeover ends the process. Start it with --machine.",
+                    "It takes over only if no other standby does, and then cannot run that machine. "
+                    "Start it with --machine.",
                     "nodes",
                 )
             )
@@ -344,13 +352,19 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
 
 
 def _about_away(
-    own: str, nodes: Sequence[NodeRow], away: Sequence[str], *, is_on_database: bool, is_stuck: bool
+    own: str,
+    nodes: Sequence[NodeRow],
+    away: Sequence[str],
+    cluster: Cluster | None,
+    copies: Copies,
+    *,
+    is_on_database: bool,
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
     hosts = {host_of_node(node["name"]) for node in voters}
     absent = hosts - {host_of_node(node["name"]) for node in voters if node["up"]}
-    if len(hosts) > 2 and 2 * len(absent) >= len(hosts):
+    if len(hosts) > 2 and 2 * len(absent) >= len(hosts) and not copies.have_majorities:
         found.append(
             Reason(
                 "bad",
@@ -374,14 +388,20 @@ def _about_away(
         causes = [why_unreachable[name] for name in named if name in why_unreachable][:CAUSES_MAX]
         it, its = ("it", "its") if is_one else ("them", "their")
         commands = ", ".join(f"`quorate member replace {name}`" for name in named[:CAUSES_MAX])
+        members = () if cluster is None else cluster["nodes"]
+        unused = {node["name"] for node in members if node.get("replicas") == 0 and not node.get("votes")}
+        these = f"this {kind}" if is_one else f"these {kind}s"
+        effect = (
+            f"No group depends on {it}."
+            if unused.issuperset(away)
+            else f"Groups with replicas on {these} have fewer copies."
+        )
         # A new node could not get the data of a group without a majority.
         advice = (
             f"Start {it} with {its} old data, or repair the network. Only if that data is lost for good, see "
             "`quorate recover --help`."
-            if is_stuck
-            else f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have "
-            "fewer copies. "
-            f"Restart {it}. If {its} data is lost for good: {commands}."
+            if copies.is_stuck
+            else f"{effect} Restart {it}. If {its} data is lost for good, or is an older copy: {commands}."
         )
         found.append(
             Reason(
@@ -499,7 +519,7 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
     if cluster["moves"]:
         count = sum(move["slots"] for move in cluster["moves"])
         found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
-    elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
+    elif (cluster["balancing"] and not is_on_database) or cluster["slots_left"] or cluster["changing_groups"]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     zone = cluster.get("leader_zone")
     if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):
@@ -515,6 +535,22 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
     for name in _by_host(leaving, cluster["nodes"]):
         found.append(Reason("info", f"{name} is being removed.", "", "nodes"))
     return found
+
+
+def _about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
+    """A leader with an older release may have accepted the removals of all data groups."""
+    emptied = set(cluster.get("emptied_groups", ()))
+    known = {group["group"] for group in groups} - {SYSTEM_GROUP}
+    if not known or not known <= emptied or len(known) < cluster["groups"]:
+        return []
+    return [
+        Reason(
+            "warning",
+            "No group stays to own the slots, so the removals cannot end.",
+            "`quorate group add` creates groups that replace all present ones.",
+            "groups",
+        )
+    ]
 
 
 def _about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
@@ -565,12 +601,24 @@ def _about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
         for name in free
         if any(node["name"] == name for node in lost)
     ]
+    leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
+    if leaving and not active:
+        found.append(
+            Reason(
+                "warning",
+                "No node stays to keep the data, so the removals cannot end.",
+                f"`quorate member remove {host_of_node(leaving[0])} --cancel` keeps one, and `quorate member "
+                "add` prints the command that starts another.",
+                "nodes",
+            )
+        )
     # A cluster that never had more nodes is as it was wanted.
-    if not found and (lost or cluster.get("nodes_left")):
+    if not found and (lost or leaving or cluster.get("nodes_left")):
+        has = "will have" if leaving else "has"
         found.append(
             Reason(
                 "warning" if lost or len(active) == 1 else "info",
-                f"Each group has only {len(active)} of {cluster['replicas']} copies.",
+                f"Each group {has} only {len(active)} of {cluster['replicas']} copies.",
                 "`quorate member add` prints the command that starts another node.",
                 "nodes",
             )

@@ -24,6 +24,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Mapping, Sequence
 from typing import Any, Final
 
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.wire.answers import ClusterMember, JournalPage, NodeCondition, NodeObservation
 from quorate.router.wire.status import Database, Node
 from quorate.shards.engine.balancing.rules import Rule
@@ -143,6 +144,16 @@ class Overview:
             for group in leaderless
             if cluster is None or group in replicas
         )
+        # The leader of group 0 answers only with a majority. Its other replicas include learners.
+        have_majorities = (
+            cluster is not None
+            and bool(replicas)
+            and all(
+                2 * sum(node in connected for node in its) > len(its)
+                for group, its in replicas.items()
+                if group != SYSTEM_GROUP
+            )
+        )
         behind = {names[node]: its for node, its in stuck.items()}
         settings = _settings(answers.values())
         # Without a leader of group 0, the nodes still know the level.
@@ -161,7 +172,7 @@ class Overview:
             settings=settings,
             slow=slow,
             database=database,
-            copies=Copies(misplaced, self.incomplete, is_stuck, behind),
+            copies=Copies(misplaced, self.incomplete, is_stuck, behind, have_majorities),
         )
         self.sections = {
             "own": self._own,

@@ -13,10 +13,11 @@ from quorate.primitives.registry import names
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import ClaimedPartition, PrimitiveDescription, Registration, SessionClient
-from quorate.shards.frontends.monitoring.dashboard.session_ids import DIGITS, SessionIds
+from quorate.shards.engine.access.audit import SESSION_DIGITS
+from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 from quorate.shards.frontends.monitoring.observer import add_names, claims_to, clients_of
-from quorate.shards.frontends.monitoring.sessions import SessionRow, merged, registrations
+from quorate.shards.frontends.monitoring.sessions import SessionRow, merged
 
 NAMES_MAX: Final = 200
 SESSIONS_MAX: Final = 500
@@ -96,17 +97,15 @@ class Questions:
     async def sessions(self, arguments: Mapping[str, object]) -> object:
         """``id``: the beginning of session ids. Some sessions, those that hold the most first."""
         client = await self._client()
-        beginning = _text(arguments, "id").lower()
         found: list[Registration] = []
         is_whole = True
-        async with aclosing(registrations(client, client.admin)) as every:
+        async with aclosing(self._ids.search(client, _text(arguments, "id").lower())) as every:
             async for one in every:
-                if one["id"].startswith(beginning):
-                    found.append(one)
+                found.append(one)
                 if len(found) == SESSIONS_MAX:
                     is_whole = False
                     break
-        sessions = self._shortened(sorted(merged(found), key=lambda one: (-one["holdings"], one["id"])))
+        sessions = sorted(merged(found), key=lambda one: (-one["holdings"], one["id"]))
         clients = await clients_of(client, self._ids, [one["id"] for one in sessions])
         return {"sessions": sessions, "more": not is_whole, "clients": clients}
 
@@ -180,6 +179,7 @@ def _number(arguments: Mapping[str, object], name: str) -> int:
 
 def _session(arguments: Mapping[str, object]) -> str:
     found = _text(arguments, "id").lower()
-    if len(found) != DIGITS or set(found) - set("0123456789abcdef"):
-        raise WrongQuestion(f"{found!r} is not the beginning of a session id: expected {DIGITS} digits")
+    if len(found) != SESSION_DIGITS or set(found) - set("0123456789abcdef"):
+        expected = f"expected {SESSION_DIGITS} digits"
+        raise WrongQuestion(f"{found!r} is not the beginning of a session id: {expected}")
     return found

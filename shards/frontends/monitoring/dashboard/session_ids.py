@@ -3,15 +3,15 @@ session."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from typing import Final
 
 from quorate.router.client.client import Client
-from quorate.router.wire.answers import OfSession
+from quorate.router.wire.answers import OfSession, Registration
+from quorate.shards.engine.access.audit import SESSION_DIGITS
 from quorate.shards.frontends.monitoring.sessions import registrations
 
-DIGITS: Final = 12
 _REMEMBERED_MAX: Final = 100_000
 
 
@@ -25,22 +25,27 @@ class SessionIds:
         """The part of an id that may be shown."""
         if len(self._whole) >= _REMEMBERED_MAX:
             self._whole.clear()
-        self._whole[id[:DIGITS]] = id
-        return id[:DIGITS]
+        self._whole[id[:SESSION_DIGITS]] = id
+        return id[:SESSION_DIGITS]
 
     def shorten_all(self, rows: Iterable[OfSession]) -> None:
         """Shortens the session id of each row, in place."""
         for row in rows:
             row["session"] = self.shorten(row["session"])
 
+    async def search(self, client: Client, beginning: str) -> AsyncGenerator[Registration, None]:
+        """The registrations whose ids begin like this, with shortened ids. Further digits are ignored: a
+        search that compared them would tell them, one by one."""
+        async with aclosing(registrations(client, client.admin)) as found:
+            async for one in found:
+                if one["id"].startswith(beginning[:SESSION_DIGITS]):
+                    yield {**one, "id": self.shorten(one["id"])}
+
     async def whole(self, client: Client, shown: str) -> str | None:
         """The id that begins like this; None if there is no such session."""
         if shown not in self._whole:
-            async with aclosing(registrations(client, client.admin)) as found:
-                async for one in found:
-                    if one["id"].startswith(shown):
-                        self.shorten(one["id"])
-                        break
+            async with aclosing(self.search(client, shown)) as found:
+                await anext(found, None)
         return self._whole.get(shown)
 
     def known(self, shown: str) -> str | None:

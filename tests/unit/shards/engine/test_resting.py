@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import lookup_id_query
 from quorate.primitives.wire.ids import NodeId
@@ -141,8 +143,8 @@ def test_a_silent_node_loses_its_leaderships_and_serves_no_read_from_then_on() -
     assert engines.have_met()
 
 
-def test_a_deposed_leader_at_rest_serves_no_stale_read() -> None:
-    engines = rested()
+def deposed(engines: Engines) -> Engine:
+    """Replaces the leader without its knowledge. Returns its node."""
     former = engines.leader
     others = [engine for engine in engines.up.values() if engine is not former]
     successor, replica = others[0].groups[GROUP], former.groups[GROUP].replica
@@ -153,9 +155,23 @@ def test_a_deposed_leader_at_rest_serves_no_stale_read() -> None:
         for engine in others:
             engines.turn(engine.node)
     assert former.groups[GROUP].leads and successor.leads
-    answers = asked(former)
+    return former
+
+
+def test_a_deposed_leader_at_rest_serves_no_stale_read() -> None:
+    engines = rested()
+    answers = asked(deposed(engines))
     engines.run(400)
     assert not answers or answers == [Code.NOT_LEADER]
+
+
+@pytest.mark.parametrize("is_deposed", [False, True])
+def test_only_the_present_leader_begins_a_backup(is_deposed: bool) -> None:
+    engines, codes = rested(), []
+    engine = deposed(engines) if is_deposed else engines.leader
+    engine._serving._ask("backup", [GROUP, 1, 0], lambda code, _: codes.append(code))
+    engines.run(400)
+    assert (Code.OK in codes) != is_deposed
 
 
 def test_followers_give_up_a_leader_that_hears_nobody() -> None:

@@ -333,3 +333,17 @@ async def test_metrics_tell_how_near_quotas_are_and_name_no_namespace(tmp_path: 
             await trio.sleep(0.05)
         assert "shop" not in text
         assert "quorate_namespaces_over_quota 0.0" in text
+
+
+@pytest.mark.usefixtures("counts_soon")
+async def test_a_quota_that_is_raised_a_little_is_enforced(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client() as client:
+        carts = client.map("carts", partitions=1)
+        await carts.put_many(dict.fromkeys(range(100), 1))
+        await client.admin("quota-set", "", 100)
+        await reached(client)
+        await client.admin("quota-set", "", 101)
+        await accepted(lambda: carts.put(100, 1))
+        with pytest.raises(quorate.QuotaExceeded, match="quota of 101 keys"):
+            while True:
+                await carts.put_many({100: 1})

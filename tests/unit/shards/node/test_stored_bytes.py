@@ -5,14 +5,20 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 import trio
 
+from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
 from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.records import Type
 from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
 from quorate.shards.replica.system.quotas import Kind
+from tests.fuzz.wrong_fields import KEY, right
+from tests.helpers.local_group import Group, config_of
 from tests.unit.primitives.test_etcd_machine import ALL, KeySpace
 
 
@@ -69,3 +75,20 @@ async def test_leases_count_although_they_have_no_events() -> None:
     sizes = [await node.size() for _ in range(3)]
     space.done(Op.GRANT, 7, 60)
     assert await node.size() > sizes[-1]
+
+
+@pytest.mark.parametrize("type_", [type_ for type_ in OPERATIONS if type_ > Type.SYSTEM], ids=NAMES.get)
+async def test_no_command_adds_rows_that_the_next_count_misses(type_: int, autojump_clock: object) -> None:
+    group = Group()
+    client = group.client()
+    made: Any = SimpleNamespace(group=group, id=group.create(client, "it", type_, config=config_of(type_)))
+    node = Node(made)
+    storing = {op: one for op, one in OPERATIONS[type_].commands.items() if one.takes_space([])}
+    storing = {op: one for op, one in storing.items() if one.name != "NUMBER"}  # It has one row of 8 bytes.
+    for key in (encode_key("first"), encode_key("other")):
+        for op, operation in storing.items():
+            args, body = right(operation)
+            args = [key if one == KEY else one for one in args]
+            await node.size()
+            group.command(client, made.id, op, args, body, type=type_)
+            assert await node.size() == await Node(made).size(), operation.name

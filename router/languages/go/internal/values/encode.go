@@ -114,6 +114,8 @@ func appendDate(out []byte, t time.Time) ([]byte, error) {
 		return append(out, cborNull), nil
 	} else if _, offset := t.Zone(); offset%60 != 0 {
 		return nil, fmt.Errorf("the zone of %v is not of whole minutes: convert it with UTC()", t)
+	} else if max(offset, -offset) >= 24*60*60 {
+		return nil, fmt.Errorf("the zone of %v is a day or more from UTC: convert it with UTC()", t)
 	} else if t.Year() < 1 || t.Year() > 9999 {
 		return nil, fmt.Errorf("the year %d is not from 1 to 9999: store the time as a number", t.Year())
 	} else if t.Nanosecond() != 0 {

@@ -316,7 +316,7 @@ def test_a_change_without_an_answer_is_audited_as_unknown() -> None:
     assert stage.audited == []
     stage.admin.tick(WAIT_MS)
     assert [entry[1:] for entry in stage.audited] == [
-        ("session-end", f"session {SESSION_ID.hex()} in group 1", "unknown")
+        ("session-end", f"session {SESSION_ID.hex()[:12]} in group 1", "unknown")
     ]
 
 

@@ -230,3 +230,9 @@ def test_an_emptied_group_disappears_once_its_slots_have_moved() -> None:
     before = engines.state
     assert engines.ask(2, "group-remove", 1, 3) == {"groups": [3], "target": 1}  # repeated
     assert engines.state == before
+
+
+def test_a_removal_names_the_others_that_are_under_way() -> None:
+    engines = Administered(3, groups=8, balanced=True)
+    assert engines.ask(1, "member-remove", 3, False) == {"node": 3, "name": "n3", "state": "leaving"}
+    assert engines.ask(1, "member-remove", 2, False)["also_leaving"] == [3]

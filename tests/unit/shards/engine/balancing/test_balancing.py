@@ -335,3 +335,11 @@ def test_a_dry_run_lists_every_step() -> None:
     state = joined(founded(3, 16), 1)
     steps = whole_plan(state, CALM, 1000)
     assert plan(carried_out(state, steps), CALM, MANY) == []
+
+
+def test_no_group_loses_a_replica_while_no_node_stays() -> None:
+    """A leader with an older release may have accepted the removals of all nodes."""
+    state = founded(3, 4)
+    for node in (1, 2, 3):
+        state = become(state, node, state=NodeState.LEAVING)
+    assert settled(state)[0].placements == state.placements

@@ -91,7 +91,7 @@ def test_the_term_rises_with_each_election_move_and_restore(tmp_path: Path) -> N
         for _ in range(2):
             node.move()
             terms.append(node.term())
-    restoring.restore(tmp_path / "backup", tmp_path / "second", "n1", Wishes())
+    restoring.restore(tmp_path / "backup", tmp_path / "second", "n1", Wishes(), lock_wait_s=0)
     with running(tmp_path / "second") as node:
         terms.append(node.term())
     assert terms == sorted(set(terms)) and terms[-1] < 1 << 63

@@ -116,6 +116,47 @@ async def test_a_second_call_that_gives_up_removes_the_key_unless_its_lease_has_
     assert await waiter.keys() == [key] * holds
 
 
+async def test_a_late_removal_misses_the_key_of_an_earlier_call_that_has_got_the_lock(
+    autojump_clock: MockClock,
+) -> None:
+    waiter = Waiter(SpacePort())
+    await waiter.begin()
+    turn, granted = waiter.turn, trio.Event()
+
+    async def earlier() -> None:
+        await waiter.lock()
+        granted.set()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(earlier)
+        await trio.sleep(1)
+        waiter.turn = trio.Event()  # The node of the later call stalls.
+        nursery.start_soon(waiter.lock)
+        await trio.sleep(1)
+        await waiter.port.other.remove("l/0")
+        turn.set()
+        await granted.wait()
+        nursery.cancel_scope.cancel()
+    assert len(await waiter.keys()) == 1
+
+
+async def test_a_caller_that_gives_up_while_its_key_is_committed_leaves_no_key(
+    autojump_clock: MockClock,
+) -> None:
+    waiter = Waiter(SpacePort())
+    await waiter.begin()
+    space = waiter.port.space
+
+    async def answered_late(transaction: Any) -> Any:
+        outcome = await space.transact(transaction)
+        await trio.sleep(2)
+        return outcome
+
+    with trio.move_on_after(1):
+        await waiter.lock(SimpleNamespace(transact=answered_late, keeper=space))
+    assert await waiter.keys() == []
+
+
 async def test_a_caller_that_may_write_no_more_leaves_no_key(autojump_clock: MockClock) -> None:
     waiter = Waiter(SpacePort())
     await waiter.begin()

@@ -192,7 +192,7 @@ def test_the_snapshot_of_an_administrator_is_a_backup(secured: Node, tmp_path: P
         with pytest.raises(BackupDamaged):
             restoring.verify(file)
     file.write_bytes(data)
-    restoring.restore(file, tmp_path / "n1", "n1", Wishes())
+    restoring.restore(file, tmp_path / "n1", "n1", Wishes(), lock_wait_s=0)
     with running(tmp_path) as node, node.client(secured.tokens["writer"]) as client:
         assert client.values(b"saved") == [value]
 

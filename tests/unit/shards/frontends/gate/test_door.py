@@ -7,8 +7,11 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.ops.nodes.issuing import create_ca
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.primitives.errors import Code
+from quorate.router.tls.certificates import read_certificates
+from quorate.router.tls.x509 import Certificate
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.gate.cluster_news import ClusterNews
 from quorate.shards.frontends.gate.connection_limits import (
@@ -25,6 +28,7 @@ from quorate.shards.replica.system.access import Access
 from quorate.shards.replica.system.timing import USUAL
 from tests.helpers.etcd_port import serving
 from tests.helpers.grpcclient import prefixed
+from tests.helpers.odd_certificates import common_name, der, sign
 from tests.helpers.router_server import until
 from tests.unit.shards.frontends.gate.test_gate import gate_of, older_token
 
@@ -159,3 +163,40 @@ async def test_the_beginning_of_a_request_of_http_1_is_no_greeting():
         slow = await stage.connect()
         await slow.send_all(b"G")
         assert await slow.receive_some() == b""
+
+
+@pytest.mark.parametrize("name", [None, b"", b"alice"])
+async def test_a_connection_with_tls_says_so_whatever_its_certificate_names(tmp_path, name):
+    """etcd's member list chooses between http and https by that."""
+    create_ca(tmp_path, 1)
+    subject = common_name(name) if name else der(0x30)
+    shown = Certificate(read_certificates(str(sign(tmp_path, "client", subject).cert))[0])
+    visits = Visits(1)
+    visit = visits.enter(0)
+    assert not visit.shown.uses_tls
+    visits.door.certify(visit, None if name is None else shown)
+    assert visit.shown.uses_tls
+
+
+@pytest.mark.parametrize("inside", [0, 5, 18])
+@pytest.mark.parametrize("same", ["address", "user"])
+async def test_no_caller_fills_a_port_with_clients_inside_the_process(inside, same):
+    """Each session at the port for gRPC is such a client."""
+    visits = Visits(20, 18, 18)
+
+    def enter(number):
+        caller = (
+            Caller("10.0.0.1", f"user {number}") if same == "address" else Caller(f"10.0.1.{number}", "app")
+        )
+        visit = visits.door.enter(caller, lambda denial: None)
+        if number >= inside:
+            visits.door.count_address(visit)
+        visits.door.admit(visit, caller, visit.end)
+        return visit
+
+    entered = [enter(number) for number in range(18)]
+    with pytest.raises(Denied, match="already has 18 connections"):
+        enter(18)
+    visits.enter(19, "10.0.0.2", user="root")
+    visits.door.leave(entered[0])
+    enter(20)

@@ -66,3 +66,11 @@ def test_only_a_401_names_the_scheme_of_its_login(status: int) -> None:
     assert (b"www-authenticate: Bearer" in http.take()) == (status == 401)
     fields = hpack.Decoder().decode(Encoder().plain(status, b"text/plain", 0))
     assert (("www-authenticate", "Bearer") in fields) == (status == 401)
+
+
+def test_a_request_with_two_lengths_is_refused_and_its_connection_ends() -> None:
+    http = PlainHttp()
+    head = b"POST /v3/kv/range HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\ntransfer-encoding: chunked\r\n\r\n"
+    http.receive(head + b"0\r\n\r\n")
+    assert not http.advance()
+    assert not http.is_open

@@ -466,3 +466,54 @@ async def test_a_node_whose_link_is_full_of_a_snapshot_is_still_named_as_catchin
     status = {"node": 1, "ready": True, "cluster": "c", "nodes": NODES[:2]}
     found = await Condition(Sender(), ask_directly).ask(status, 1)
     assert [reason["text"] for reason in found["health"]] == ["n2: catching up in group 9."]
+
+
+def cluster_of(*states: str, **more: Any) -> dict[str, Any]:
+    nodes = [
+        {**NODE, "node": at, "name": f"n{at}", "state": state, "replicas": 4 * (state != "spare")}
+        | {"votes": state != "spare", "connected": True}
+        for at, state in enumerate(states, start=1)
+    ]
+    calm = {"paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0}
+    return {**calm, "replicas": 3, "nodes": nodes, **more}
+
+
+@pytest.mark.parametrize("left", [0, 1])
+@pytest.mark.parametrize(
+    ("first", "text"), [("active", "Each group will have only 1 of 3 copies."), ("leaving", "No node stays")]
+)
+def test_removals_that_leave_one_node_or_none_need_attention(first: str, text: str, left: int) -> None:
+    worst = reasons("n1", [NODE], cluster=cluster_of(first, "leaving", "leaving", nodes_left=left))[0]
+    assert (worst.weight, worst.text[: len(text)]) == ("warning", text)
+
+
+@pytest.mark.parametrize(("emptied", "count"), [([1, 2], 1), ([1], 0), ([1, 3], 0)])
+def test_removals_of_all_groups_need_attention(emptied: list[int], count: int) -> None:
+    """Group 3 is gone already."""
+    groups = [{"group": group, "behind": 0} for group in range(3)]
+    found = reasons(
+        "n1", [NODE], groups=groups, cluster=cluster_of("active", groups=2, emptied_groups=emptied)
+    )
+    assert [one.text[:14] for one in found] == ["No group stays"] * count
+
+
+@pytest.mark.parametrize(
+    ("placed", "answers", "weight"),
+    [((1, 2, 3), True, "warning"), ((1, 3, 4), True, "bad"), ((1, 2, 3), False, "bad")],
+)
+def test_half_of_the_nodes_down_blocks_calls_only_without_a_majority(placed, answers, weight) -> None:
+    """A leader without a majority may not have stepped down yet."""
+    found, cluster = Overview("n1"), cluster_of(*["active"] * 4, level=1) if answers else None
+    told = {1: answer((0, "leader", 1), (1, "leader", 1)), 2: answer((0, "follower", 1))}
+    found.take(0, NODES[:4], {1, 2}, Observed(told, cluster, replicas={0: (1, 2, 3, 4), 1: placed}))
+    assert found.health[0].weight == weight
+
+
+@pytest.mark.parametrize(
+    ("state", "text"), [("spare", "No group depends on it."), ("active", "fewer copies")]
+)
+def test_only_a_silent_node_with_replicas_costs_copies(state: str, text: str) -> None:
+    cluster = cluster_of("active", "active", "active", state)
+    nodes = [{**node, "up": node["name"] != "n4"} for node in cluster["nodes"]]
+    [reason] = reasons("n1", nodes, cluster=cluster)
+    assert text in reason.more

@@ -7,6 +7,7 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circ
 from quorate.shards.frontends.monitoring.dashboard.events import Feed
 from quorate.shards.frontends.monitoring.dashboard.health import reasons
 from quorate.shards.frontends.monitoring.dashboard.load import Load, quantile
+from quorate.shards.frontends.monitoring.dashboard.pages import Pages
 from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import Journal
 from tests.helpers.dashboard_page import Page
@@ -277,3 +279,18 @@ def test_health_names_the_worst_first() -> None:
     assert found[0].text == "Group 3 has no leader."
     assert found[1].text == "n2 is not responding."
     assert "only 5 % free" in found[2].text
+
+
+@pytest.mark.cluster
+async def test_no_question_tells_or_confirms_the_hidden_digits_of_a_session_id(tmp_path: Path) -> None:
+    reads = Pages(SimpleNamespace(client=None, ids=None), None)._reads
+    async with served(tmp_path) as (page, client), client.lock("a"):
+        id = client.session.id
+        for question in reads:
+            told = []
+            for guess in (id[:12], id[:13], id[:12] + ("0" if id[12] != "0" else "1")):
+                status, _, text = await page.ask(f"/api/{question}?name=a&group=1&id={guess}&ids={guess}")
+                text = str(text).replace(f"'{guess}'", "") if status == 400 else str(text)
+                assert id[:13] not in text, question
+                told.append((status, text.count(id[:12])))
+            assert told[1] == told[2], question

@@ -23,6 +23,7 @@ from quorate.shards.storage.database import full_disk
 from quorate.shards.storage.database.growth import VACUUM_MS, Growth
 from quorate.shards.storage.database.journal import Look, Record, Report, objection
 from quorate.shards.storage.database.ports import Ports
+from quorate.shards.storage.database.precedence import Precedence
 from quorate.shards.storage.database.roles import RoleSettings
 from tests.helpers.devprocess import ROOT
 from tests.unit.shards.engine.balancing.test_balancing import founded
@@ -93,6 +94,11 @@ def test_an_active_process_with_a_standby_is_healthy_although_it_is_the_only_nod
     assert health(described(report("p1"))) == {}
 
 
+def test_a_cluster_on_a_database_rebalances_only_if_slots_are_to_move():
+    assert health(described(report("p1")), balancing=True) == {}
+    assert list(health(described(report("p1")), slots_left=3)) == ["The cluster is rebalancing."]
+
+
 @pytest.mark.parametrize(
     ("other", "state", "reason"),
     [
@@ -117,6 +123,44 @@ def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
     database = described(look=Look(HEAD, 0, 1, False, MIB, reports))
     assert states(database) == [("p0", "active"), ("p1", "unfit"), ("p2", "standby")]
     assert list(health(database)) == ["p1 lacks the machine Tally 1."]
+
+
+def knowing(name, machines, role="standby", **fields):
+    return report(name, role, ports=Ports({}, None, b"", machines=tuple(machines)).encode(), **fields)
+
+
+def test_an_active_process_warns_that_it_lacks_a_machine_of_another():
+    def warning(*reports):
+        look = Look(HEAD, 0, 1, False, MIB, reports)
+        roles = SimpleNamespace(id=b"p0", role="active", warning="", look=look)
+        roles.follower = SimpleNamespace(cache=None)
+        return DatabaseProcess(roles, str, "quorate").warning
+
+    assert "p0 lacks the machine A of p1" in warning(knowing("p0", "", "active"), knowing("p1", "A"))
+    assert not warning(knowing("p0", "A", "active"), knowing("p1", ""))
+
+
+@pytest.mark.parametrize(
+    ("active", "own", "other", "gives_way"),
+    [
+        ("A", "", knowing("p2", "A"), True),
+        ("A", "BC", knowing("p2", "A"), True),
+        ("", "", knowing("p2", "A"), True),
+        ("A", "A", knowing("p2", "BC"), False),
+        ("A", "", knowing("p2", ""), False),
+        ("A", "", knowing("p2", "A", "loading"), False),
+        ("A", "", knowing("p2", "A", silent_ms=4000), False),
+        ("A", "", knowing("p2", "A", lag_ms=8000), False),
+    ],
+)
+def test_a_standby_gives_way_to_a_ready_one_with_better_machines(active, own, other, gives_way):
+    standbys = [knowing("p1", own), other]
+    roles = SimpleNamespace(id=b"p1", settings=RoleSettings("p1", "p1:1"))
+    precedence = Precedence(roles)
+    for reports in ([knowing("p0", active, "active"), *standbys], standbys):  # It stops, and is not listed.
+        roles.look = Look(HEAD, 0, 1, False, MIB, reports)
+        precedence.check()
+        assert roles.gives_way == gives_way
 
 
 @pytest.mark.parametrize("text", ["", "src=x>", "[]", '{"key": 1}', '{"ports": 1}', '{"format": "new"}'])

@@ -46,6 +46,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
             async with client.lock("lock") as grant:
                 token = grant.token
             cluster = (await client.status())["cluster"]
+            await client.admin("pause", True)
     survivor = chosen["n2"]
     directory, addresses = Path(survivor.data), survivor.cluster
     assert isinstance(addresses, dict)
@@ -58,11 +59,11 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(recovering, "recover_record", interrupted)
-        recover(directory, yes=True)
+        recover(directory, lock_wait=0, yes=True)
     with pytest.raises(quorate.StartError, match="was interrupted"):
         async with quorate.Replica(survivor):
             raise AssertionError("it must not run")
-    assert recover(directory, yes=True) == DONE
+    assert recover(directory, lock_wait=0, yes=True) == DONE
 
     joiner = replace(
         chosen["n1"], data=tmp_path / "new", cluster=None, join=addresses["n2"], peer=addresses["n1"]
@@ -71,6 +72,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
         with trio.fail_after(GUARD_S):
             status = await client.status()
             assert status["cluster"] != cluster
+            assert not (await client.admin("cluster"))["paused"]
             assert [node["name"] for node in status["nodes"]] == ["n2", "n1"]
             values = [await client.counter(name).get() for name in COUNTERS]
             assert set(values) == {0, 7}  # One of three groups had no replica on the survivor.
@@ -123,21 +125,21 @@ async def test_a_survivor_takes_over_what_others_have_more_of(
     full = SimpleNamespace(free=1 << 20)
     with monkeypatch.context() as patch, pytest.raises(Failure, match=r"has 1 MiB of free space, but"):
         patch.setattr("shutil.disk_usage", lambda _: full)
-        recover(Path(survivor.data), also=[other], yes=True)
+        recover(Path(survivor.data), also=[other], lock_wait=0, yes=True)
     assert not (Path(survivor.data) / "unfinished").exists()
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(recovering, "recover_record", interrupted)
-        recover(Path(survivor.data), also=[other], yes=True)
+        recover(Path(survivor.data), also=[other], lock_wait=0, yes=True)
     unfinished = (Path(survivor.data) / "unfinished").read_bytes()
     capsys.readouterr()
-    assert recover(Path(survivor.data), also=[other], yes=True) == DONE
+    assert recover(Path(survivor.data), also=[other], lock_wait=0, yes=True) == DONE
     printed = capsys.readouterr()
     assert "everything in group" not in printed.err
     assert "only these nodes have: n3" in printed.err
     with pytest.raises(Failure, match="n1 is the whole cluster already"):
-        recover(Path(survivor.data), also=[other], yes=True)
+        recover(Path(survivor.data), also=[other], lock_wait=0, yes=True)
     (Path(survivor.data) / "unfinished").write_bytes(unfinished)  # As if it was killed just before its end.
-    assert recover(Path(survivor.data), also=[other], yes=True) == DONE
+    assert recover(Path(survivor.data), also=[other], lock_wait=0, yes=True) == DONE
 
     async with members({"n1": survivor}) as replicas, replicas["n1"].client() as client:
         with trio.fail_after(GUARD_S):
@@ -175,7 +177,7 @@ async def test_slots_that_moved_while_a_survivor_was_down_come_from_its_older_re
     if not has_old:
         destroy(old, 2)
     own, other = (old, new) if first == "own" else (new, old)
-    assert recover(own, also=[other], yes=True) == DONE
+    assert recover(own, also=[other], lock_wait=0, yes=True) == DONE
     said = capsys.readouterr().err
     assert ("they become group 3, as n1 last had them in group 2" in said) == has_old
     assert ("slots that have moved are lost" in said) != has_old
@@ -208,23 +210,24 @@ async def test_a_group_that_missed_a_move_can_take_those_slots_again(tmp_path: P
     shutil.copytree(new, old)
     await move_all(1, 1)
     destroy(new, 2)
-    assert recover(new, also=[old], yes=True) == DONE
+    assert recover(new, also=[old], lock_wait=0, yes=True) == DONE
     assert set(await move_all(2, 1)) == {8}
 
 
 def test_each_restore_begins_above_the_earlier_ones_whichever_backup_it_takes() -> None:
-    now_s, backups, highest = 1_800_000_000, [5], 0
+    now_s, backups, highest = 1_800_000_000.0, [5], 0
     for taken in (0, 1, 1, 0, 3, 2):
-        now_s += 130
+        now_s += 0.1
         first = recovering.first_revision(backups[taken], now_s)
         assert first > highest
         backups.append(first + 1000)
-        highest = first + 10_000_000
+        highest = first + 100_000
 
 
 def test_a_clock_that_is_years_behind_repeats_no_revision() -> None:
     last = recovering.first_revision(5, 1_800_000_000)
-    assert recovering.first_revision(last, 0) > last + 10**12
+    first, second = (recovering.first_revision(last, time_s) for time_s in (0, 1))
+    assert last + 10**12 < first < second - 10**6
 
 
 def destroy(path: Path, group: int) -> None:
@@ -238,7 +241,7 @@ def destroy(path: Path, group: int) -> None:
 
 def test_a_directory_that_no_node_can_continue_from_is_refused(tmp_path: Path) -> None:
     with pytest.raises(Failure, match="is not the directory of a node"):
-        recover(tmp_path, yes=True)
+        recover(tmp_path, lock_wait=0, yes=True)
     StoreDirectory.open(tmp_path / "n1", "n1").close()
     with pytest.raises(Failure, match="does not know its cluster"):
-        recover(tmp_path / "n1", yes=True)
+        recover(tmp_path / "n1", lock_wait=0, yes=True)

@@ -11,13 +11,15 @@ from quorate.primitives.registry import machines
 from quorate.primitives.replicated import entries
 from quorate.primitives.types.etcd import machine as etcd_machine
 from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut, EtcdTransaction, encode_transaction
+from quorate.primitives.types.group import machine as group_machine
 from quorate.primitives.types.kv import machine as kv_machine
+from quorate.primitives.types.log import machine as log_machine
 from quorate.primitives.types.map import machine as map_machine
 from quorate.primitives.types.multimap import machine as multimap_machine
 from quorate.primitives.types.set import machine as set_machine
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
-from quorate.primitives.wire.operations import Refused, Space
+from quorate.primitives.wire.operations import Boolean, Flags, Number, Refused, Space
 from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
@@ -31,6 +33,7 @@ from quorate.primitives.wire.transaction_records import Part, PartKind, encode_p
 from quorate.router.slots import slot_of_name
 from quorate.shards.replica.group.admission import PartitionTable, check_batch, check_command
 from quorate.shards.replica.system.quotas import Over
+from tests.helpers.local_group import Group
 
 TYPES = {machine.NAME: type_ for type_, machine in machines().items()}
 KEY, VALUE = encode_key("k"), encode_value(1)
@@ -213,3 +216,60 @@ def test_only_the_numbers_of_refused_commands_are_taken_when_nothing_can_be_writ
     check(table, Type.SESSION, SessionOp.NOOP, [])
     with pytest.raises(Refused, match=r"free space there$"):
         check(table, TYPES["kv"], kv_machine.Op.COMPACT, [1])
+
+
+BOUNDED = {
+    "TRANSACT": "each call is checked alone",
+    "CAMPAIGN": "it ends with the session",
+    "LOCK": "it ends with the session",
+    "ACKNOWLEDGE": "the reply goes to the sender's session",
+    "SET_TTL": "the entry must exist",
+}
+"""Why a command that is permitted without space, and has a name or a value, adds no lasting row."""
+
+
+def test_no_command_adds_a_lasting_row_without_space() -> None:
+    unexplained = [
+        f"{NAMES[type_]} {operation.name}"
+        for type_, described in OPERATIONS.items()
+        for operation in described.commands.values()
+        if operation.space == Space.NEEDED and not operation.replaces and operation.name not in BOUNDED
+        if operation.body
+        or not all(
+            isinstance(one, (Number, Flags, Boolean)) for one in (*operation.arguments, *operation.each)
+        )
+    ]
+    assert not unexplained, "declare replaces= in their descriptions"
+
+
+@pytest.mark.parametrize("code", [Code.QUOTA, Code.DISK_FULL])
+@pytest.mark.parametrize(
+    ("type_", "op", "more", "body"),
+    [("log", log_machine.Op.SAVE, [1, False], b""), ("group", group_machine.Op.JOIN, [1000], VALUE)],
+)
+def test_only_known_consumers_and_members_need_no_space(
+    code: int, type_: str, op: int, more: list[object], body: bytes
+) -> None:
+    group = Group()
+    client = group.client()
+    id = group.create(client, "it", TYPES[type_])
+    assert group.command(client, id, op, [KEY, *more], body, type=TYPES[type_]).code == Code.OK
+    table = PartitionTable(
+        lambda primitive: 0, ask=lambda query: group.applier.query(query._replace(slot=id.slot, primitive=id))
+    )
+    if code == Code.QUOTA:
+        table.over = {PRIMITIVE: Over(Refused(code, "the namespace is full"), None, None)}
+    else:
+        table.full = full_table().full
+    check(table, TYPES[type_], op, [KEY, *more], body)
+    for key, value in [(encode_key("new"), body), *([(KEY, body + b"+")] if body else [])]:
+        with pytest.raises(Refused, match="is full") as refused:
+            check(table, TYPES[type_], op, [key, *more], value)
+        assert refused.value.code == code
+    args = [[KEY, *more], [encode_key("new"), *more]]
+    batch = CommandBatch(
+        bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, PRIMITIVE, 0, TYPES[type_], op, (), args, [body] * 2
+    )
+    with pytest.raises(Refused) as refused:
+        check_batch(encode_batch(batch), batch, table)
+    assert refused.value.code == Code.BAD_REQUEST  # The client then sends them one by one.

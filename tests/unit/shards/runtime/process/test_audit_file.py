@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from quorate.shards.engine.access.audit import Caller, Outcome, target_of
+from quorate.shards.engine.access.audit import TARGETS, Caller, Outcome, target_of
 from quorate.shards.runtime.process import audit_file
 from quorate.shards.runtime.process.audit_file import REFUSALS_MAX, WINDOW_S, AuditFile
 
@@ -189,3 +189,11 @@ def test_a_target_shows_known_arguments_only() -> None:
 def test_malformed_arguments_have_a_target_too(arguments: list[Any]) -> None:
     for operation in ("upgrade", "member-replace", "group-remove", "session-end", "group-transfer"):
         assert target_of(operation, arguments, str)
+
+
+@pytest.mark.parametrize("operation", TARGETS)
+def test_no_target_has_a_whole_session_id(operation: str) -> None:
+    id = bytes(range(16))
+    for given in (id, [id], *([id.hex()] if operation == "session-end" else [])):
+        target = target_of(operation, [given] * 6, str)
+        assert id.hex()[:13] not in target and repr(id) not in target

@@ -2,7 +2,8 @@
 package quorate;
 
 /**
- * The watched primitive was deleted. A new watch of the same name waits until it is created again.
+ * The primitive was deleted during a watch or an iteration. Neither goes on in a later primitive of
+ * that name. A new watch waits until it is created again.
  */
 public class DeletedException extends QuorateException {
     private static final long serialVersionUID = 1;

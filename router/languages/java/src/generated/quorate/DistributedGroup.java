@@ -40,7 +40,8 @@ public final class DistributedGroup<K, V> {
      * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
      * <code>grace</code> it leaves at once.
      *
-     * <p>A cancelled call leaves no member behind, which may take up to a second.
+     * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
+     * disk, only a lost member can join, with metadata that is no larger.
      *
      * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
      */
@@ -198,7 +199,8 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second.
+         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
+         * disk, only a lost member can join, with metadata that is no larger.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */
@@ -329,7 +331,8 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second.
+         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
+         * disk, only a lost member can join, with metadata that is no larger.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */

@@ -216,6 +216,7 @@ public final class DistributedLatch {
         public Step<Void> await(Option... options) {
             return new Request(target, "/quorate.v1.LatchService/Wait", Request.Mode.TAKE, options)
                 .turn(Order.Turn.WAIT)
+                .harmless()
                 .step(in -> null);
         }
 

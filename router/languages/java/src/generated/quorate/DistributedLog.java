@@ -117,7 +117,8 @@ public final class DistributedLog<V> {
 
     /**
      * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-     * <code>back</code> is true: then the consumer gets entries again.
+     * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
+     * this.
      *
      * @param options <code>back</code> (Boolean), <code>timeout</code>
      */
@@ -294,7 +295,8 @@ public final class DistributedLog<V> {
 
         /**
          * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again.
+         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
+         * this.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -454,7 +456,8 @@ public final class DistributedLog<V> {
 
         /**
          * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again.
+         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
+         * this.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */

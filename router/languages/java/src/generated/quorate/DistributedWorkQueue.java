@@ -288,6 +288,9 @@ public final class DistributedWorkQueue<V> {
      * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
      * is tried again after {@code retryIn}; an {@code Error} also ends this call. The options are those of
      * {@code take}.
+     *
+     * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
+     * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
      */
     public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
         while (true) {
@@ -295,6 +298,7 @@ public final class DistributedWorkQueue<V> {
                 try {
                     if (task.isValid()) worker.accept(task);
                 } catch (Throwable error) {
+                    if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
                     if (Thread.currentThread().isInterrupted()) throw error;
                     Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
                     try {
@@ -303,6 +307,7 @@ public final class DistributedWorkQueue<V> {
                         if (error instanceof Error fatal) throw fatal;
                     }
                 }
+                if (Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
                 if (task.isValid()) task.complete();
             } catch (OutcomeUnknownException | SessionLostException error) {
                 Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);

@@ -1170,7 +1170,7 @@ public class Primitives {
      *
      * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
      * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
-     * created again, the revisions continue at least 1,000,000,000 higher.
+     * created again, the revisions skip far ahead.
      *
      * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
      * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the

@@ -10,6 +10,8 @@ final class Wire {
     static final int TARGET = 1;
     static final int STEPS = 2;
     static final int RESULT = 1;
+    static final int CONSUME_FROM = 3;
+    static final int ENTRY_INDEX = 1;
     static final int HELD_TARGET_SESSION = 1;
     static final int HELD_TARGET_HELD = 2;
     static final int ERROR_KIND = 1;
@@ -35,6 +37,7 @@ final class Wire {
     static final int OPEN_RESPONSE_HELD = 4;
     static final int OPEN_RESPONSE_HELD_UNTIL = 5;
     static final int OPEN_RESPONSE_STATE = 6;
+    static final int OPEN_RESPONSE_OUTAGE = 7;
     static final int BATCH_REQUEST_SESSION = 1;
     static final int BATCH_REQUEST_CALLS = 2;
     static final int BATCH_RESPONSE_RESULTS = 1;

@@ -154,7 +154,7 @@ final class Call implements Order.Entrant {
     /** Its session ended while it was under way. */
     void cutOff(QuorateException why) {
         id = 0;
-        if (request.mode == Request.Mode.READ && givenUp == null) link.submit(this);
+        if (request.isHarmless && givenUp == null) link.submit(this);
         else finish(unknown(why.getMessage()));
     }
 

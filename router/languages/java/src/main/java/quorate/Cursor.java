@@ -2,8 +2,10 @@ package quorate;
 
 import java.lang.ref.Cleaner;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Iterator;
 import java.util.List;
+import java.util.Map;
 import java.util.NoSuchElementException;
 import java.util.Optional;
 import java.util.Spliterator;
@@ -19,6 +21,10 @@ import java.util.stream.StreamSupport;
  * The items of a listing, which are fetched as they are read. Iterate once, on one thread, and close it if
  * you stop early. {@link Option#timeout} limits each wait. After a timeout, an interrupt or an item that does
  * not fit its type, reading can go on.
+ *
+ * <p>Threads may take turns at a log's consumer under a lock. Its saved position then stays before each entry
+ * until the thread that got it asks again. An entry that a thread hands to another is done when the first
+ * one asks.
  */
 public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final long PAUSE_MICROS = 100_000;
@@ -32,6 +38,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private QuorateException failure;
     private Fields next;
     private boolean mustAsk;
+    /** Of a consumer: the index of each thread's last entry, until that thread asks again. */
+    final Map<Long, Long> inWork = new HashMap<>();
     private long pauseUntil = Long.MIN_VALUE;
     volatile boolean isClosed;
     boolean hasBegun;
@@ -68,8 +76,10 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** Waits for one response, or for the end of the gRPC call. Returns false if neither comes in time. */
     final boolean receive(long deadline) {
         if (failure != null) throw failure;
+        // Asking would say that the last entry is done, but the interrupt may have cut its work short.
+        if (mustAsk && Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
         if (feed == null) begin();
-        if (mustAsk) feed.ask();
+        if (mustAsk) feed.ask(firstInWork());
         mustAsk = false;
         Feed.Arrival arrival;
         try {
@@ -93,6 +103,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             failure = (QuorateException) error.fillInStackTrace();
         }
         return true;
+    }
+
+    /** Returns the request for a consumer's next entry. */
+    private byte[] firstInWork() {
+        inWork.remove(Thread.currentThread().getId());
+        Long first = inWork.values().stream().min(Long::compare).orElse(null);
+        return new Fields().putPresent(Wire.CONSUME_FROM, Codec.INT, first).bytes();
     }
 
     private static boolean isOutage(QuorateException error) {
@@ -122,6 +139,10 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         var response = next;
         next = null;
         mustAsk = request.mode == Request.Mode.PULL;
+        if (mustAsk) {
+            long index = response.one(Wire.RESULT, Codec.FIELDS).one(Wire.ENTRY_INDEX, Codec.INT);
+            inWork.put(Thread.currentThread().getId(), index);
+        }
         passed(response);
         return response.decode(read);
     }
@@ -136,8 +157,21 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
 
     /** The items that are left. Closing the stream closes the cursor. */
     public final Stream<T> stream() {
-        return StreamSupport.stream(Spliterators.spliteratorUnknownSize(this, Spliterator.ORDERED), false)
-            .onClose(this::close);
+        return StreamSupport.stream(spliterator(), false).onClose(this::close);
+    }
+
+    /** A consumer's is never split: that would ask for many entries before the first one is done. */
+    @Override
+    public final Spliterator<T> spliterator() {
+        var items = Spliterators.spliteratorUnknownSize(this, Spliterator.ORDERED);
+        return request.mode != Request.Mode.PULL ? items
+            : new Spliterators.AbstractSpliterator<>(Long.MAX_VALUE, Spliterator.ORDERED) {
+                @Override
+                public boolean tryAdvance(Consumer<? super T> action) { return items.tryAdvance(action); }
+
+                @Override
+                public Spliterator<T> trySplit() { return null; }
+            };
     }
 
     /** Reads all items that are left, and closes the cursor. */

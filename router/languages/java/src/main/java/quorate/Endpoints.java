@@ -24,7 +24,7 @@ final class Endpoints {
     record Connection(String address, ManagedChannel channel, String secret, String hint, String affinity) {}
 
     private static final Pattern URL =
-        Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^/?#]*))?(?:\\?([^#]*))?");
+        Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^?]*?)/?)?(?:\\?([^#]*))?");
     final String namespace;
     private final List<String> addresses = new ArrayList<>();
     private final Map<String, String> files = new HashMap<>();
@@ -43,7 +43,9 @@ final class Endpoints {
         if (!parts.matches()) {
             throw QuorateException.invalid("a URL is quorate[s][+grpc]://HOST:PORT,HOST:PORT/NAMESPACE");
         }
-        String path = decoded(Objects.toString(parts.group(4), "").replace("+", "%2B"));
+        // As in Python, a + and a % that begins no escape stand for themselves.
+        String path = decoded(Objects.toString(parts.group(4), "")
+            .replaceAll("%(?!\\p{XDigit}{2})", "%25").replace("+", "%2B"));
         namespace = settings.namespace != null || path.isEmpty() ? settings.namespace : path;
         isDirect = parts.group(2) != null;
         hasTls = isDirect && parts.group(1) != null;

@@ -68,7 +68,7 @@ final class Feed implements Order.Entrant {
     void makeRoom() { act(() -> call.request(1)); }
 
     /** Asks a pulling method for its next item. */
-    void ask() { act(() -> call.sendMessage(new byte[0])); }
+    void ask(byte[] more) { act(() -> call.sendMessage(more)); }
 
     void cancel() {
         act(() -> {

@@ -5,7 +5,6 @@ import com.google.protobuf.WireFormat;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.util.ArrayList;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -150,7 +149,7 @@ final class Fields {
     }
 
     <K, V> Map<K, V> dict(int number, Codec<Map.Entry<K, V>> codec) {
-        var all = new LinkedHashMap<K, V>();
+        var all = new Found<K, V>();
         list(number, codec).forEach(pair -> all.put(pair.getKey(), pair.getValue()));
         return all;
     }

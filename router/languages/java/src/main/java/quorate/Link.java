@@ -45,6 +45,8 @@ final class Link {
     private long lostAt;
     /** Why there is no session; null if there is one. */
     private volatile String outage;
+    /** Why the service reaches no node; empty if it reaches one. */
+    volatile String unreached = "";
     volatile Quorate.State state = Quorate.State.SUSPENDED;
 
     Link(Quorate.Builder settings) {
@@ -72,9 +74,9 @@ final class Link {
     }
 
     QuorateException timedOut() {
-        String why = outage;
-        return why == null ? QuorateException.timedOut()
-            : new TimedOutException("the call timed out, and there is no session: " + why, Retry.SAFE);
+        String lost = outage, why = lost == null ? unreached : "there is no session: " + lost;
+        return why.isEmpty() ? QuorateException.timedOut()
+            : new TimedOutException("the call timed out, and " + why, Retry.SAFE);
     }
 
     /** Runs an action on the loop unless the future ends in time. */

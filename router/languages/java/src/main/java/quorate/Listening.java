@@ -50,6 +50,7 @@ final class Listening<T> {
                     return;
                 }
                 listener.accept(cursor.next());
+                cursor.inWork.clear(); // It is done, although another thread may ask for the next one.
                 deadline = Clock.deadline(cursor.request.timeout);
             }
             if (cursor.isClosed) future.complete(null);

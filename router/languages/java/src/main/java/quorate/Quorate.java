@@ -124,7 +124,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
         return all.step(in -> new Results(steps, in.list(Wire.RESULT, Codec.FIELDS)));
     }
 
-    /** Ends the session. Grants that are still held count as lost, and others can get them at once. */
+    /**
+     * Ends the session. Grants that are still held count as lost. Others can get them at once, or after a
+     * lock's delay.
+     */
     @Override
     public void close() { link.close(); }
 
@@ -150,7 +153,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
          */
         public Builder url(String url) { return with(() -> this.url = url); }
 
-        /** The namespace of all primitives, in place of the URL's. */
+        /** The namespace of all primitives, in place of the URL's. Only Java strips spaces around a URL. */
         public Builder namespace(String namespace) { return with(() -> this.namespace = namespace); }
 
         /** The name of the session that operators see. */

@@ -1,5 +1,9 @@
 package quorate;
 
+import java.util.HashSet;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+
 /** Why a call failed. Each kind has a subclass, such as {@link SessionLostException}. */
 public class QuorateException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -50,6 +54,16 @@ public class QuorateException extends RuntimeException {
     static QuorateException interrupted() {
         Thread.currentThread().interrupt();
         return new CancelledException("the thread was interrupted", Retry.SAFE);
+    }
+
+    /** Whether an interrupt of this thread has caused the error. That of a future comes from another one. */
+    static boolean isByInterrupt(Throwable error) {
+        var seen = new HashSet<Throwable>();
+        for (; error != null && seen.add(error); error = error.getCause()) {
+            if (error instanceof ExecutionException || error instanceof CompletionException) return false;
+            if (error instanceof InterruptedException) return true;
+        }
+        return false;
     }
 
     /** Reads the message {@code Error}. */

@@ -41,6 +41,8 @@ final class Request {
     boolean isFalseIfLost;
     /** Whether it waits for another call. */
     boolean waits;
+    /** Whether it changes nothing, so that it may be sent again. */
+    boolean isHarmless;
     /** Whether a second listing would begin where the first did. */
     boolean isRepeatable = true;
     /** For {@link Order}: the primitive, and the key of those that lie with it. Null if there is none. */
@@ -56,6 +58,7 @@ final class Request {
         this.path = path;
         this.mode = mode;
         waits = mode == Mode.TAKE;
+        isHarmless = mode == Mode.READ;
         this.options = new Options(path, options);
         link = target.link;
         session = target.held == null ? null : target.held.session;
@@ -137,6 +140,11 @@ final class Request {
 
     Request waiting() {
         waits = true;
+        return this;
+    }
+
+    Request harmless() {
+        isHarmless = true;
         return this;
     }
 

@@ -31,6 +31,8 @@ final class Session {
     private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
     /** gRPC keeps what it cannot send yet in direct memory, of which a process may have only 10 MB. */
     private static final int UNSENT_BYTES = 2 << 20;
+    /** Longer than a failover. Calls are held back only while others move. */
+    private static final long STALL_MICROS = 5_000_000;
     private static final long OPENING_MICROS = 5_000_000;
     /** A balancer that picks one of two nodes at random passes them once in 256 times. */
     private static final int PROBES = 8;
@@ -66,6 +68,8 @@ final class Session {
     private final Future<?> ticker;
     private ClientCall<byte[], byte[]> batch;
     private long until, lastId, weight, taking, unsent;
+    /** The time since a call in {@code weight} was answered, or that was low. */
+    private long stalled;
     volatile boolean isOver;
     /** Null until the service has answered. */
     String id;
@@ -86,7 +90,7 @@ final class Session {
         until = Clock.now() + OPENING_MICROS;
         long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
         ticker = link.loop.scheduleWithFixedDelay(
-            () -> Workers.runOrLog(this::ping), period, period, TimeUnit.MICROSECONDS);
+            () -> Workers.runOrLog(() -> tick(period)), period, period, TimeUnit.MICROSECONDS);
     }
 
     /** Begins a gRPC call. {@code end} gets null if it ends well. */
@@ -150,6 +154,13 @@ final class Session {
         return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, Clock.now());
     }
 
+    /** It counts ticks rather than read the clock, so that a pause of the program is no stall. */
+    private void tick(long period) {
+        ping();
+        stalled = weight > UNDER_WAY_BYTES / 2 ? stalled + period : 0;
+        if (stalled > STALL_MICROS) link.flushSoon();
+    }
+
     void ping() {
         if (Clock.now() >= until) broke(unavailable("no answer in time"));
         if (isOver || !pings.isReady()) return;
@@ -173,6 +184,7 @@ final class Session {
             case "lost" -> Quorate.State.LOST;
             default -> Quorate.State.SUSPENDED;
         };
+        link.unreached = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
         if (isOpen) link.enter(state);
         if (id != null) return;
         id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
@@ -214,8 +226,14 @@ final class Session {
                 call.finish(new OverloadedException(text, Retry.SAFE));
                 continue;
             }
-            if (size + call.weight() > MESSAGE_BYTES || unsent > UNSENT_BYTES) break;
-            if (weight > UNDER_WAY_BYTES && call.request.session == null) break;
+            boolean isHeldBack = weight > UNDER_WAY_BYTES && call.request.session == null;
+            if (isHeldBack && stalled > STALL_MICROS) {
+                var text = "too many calls wait for the cluster, which answers none of them; give calls a "
+                    + "timeout, or make fewer at once";
+                call.finish(new OverloadedException(text, Retry.SAFE));
+                continue;
+            }
+            if (isHeldBack || size + call.weight() > MESSAGE_BYTES || unsent > UNSENT_BYTES) break;
             size += call.weight();
             unsent += call.bytes().length;
             if (call.waits()) taking += call.weight();
@@ -245,8 +263,9 @@ final class Session {
             if (call == null) continue;
             if (call.waits()) taking -= call.weight();
             else weight -= call.weight();
-            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), one.optional(Wire.RESULT_ERROR,
-                Codec.ERROR));
+            var error = one.optional(Wire.RESULT_ERROR, Codec.ERROR);
+            if (!call.waits() && !(error instanceof CancelledException)) stalled = 0;
+            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), error);
         }
         link.flushSoon();
     }

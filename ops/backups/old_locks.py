@@ -1,0 +1,38 @@
+"""Keeps a restored or recovered cluster from starting while programs still rely on the old cluster's locks.
+
+The new cluster may lack a grant, and cannot reach its holder. But a holder gives up by its own clock once the
+old cluster has been silent for its session timeout. So the commands leave their result unfinished, which no
+node serves, until that time has passed since they began.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from quorate.ops.cli.exits import notice
+from quorate.ops.cli.values import show_seconds
+from quorate.router.session.settings import SessionSettings
+
+
+class OldLocks:
+    """Create it when the old cluster has stopped, and before the work, whose time then counts."""
+
+    def __init__(self, wait_s: float | None) -> None:
+        """``wait_s`` is the value of ``--lock-wait``."""
+        self._wait_s: Final = wait_s
+        self._began_s: Final = time.monotonic()
+
+    def outlast(self, lease_ms: int) -> None:
+        """Waits until they have expired. ``lease_ms`` is the longest lease in the data. That may lack whole
+        sessions, so the default timeout always counts."""
+        known_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
+        left_s = self._began_s + (known_s if self._wait_s is None else self._wait_s) - time.monotonic()
+        if left_s > 0:
+            notice(
+                f"waiting {show_seconds(left_s)}, until programs have given up the old cluster's locks; if "
+                "one has a longer session timeout or lease than the data shows, name it with --lock-wait"
+                if self._wait_s is None
+                else f"waiting {show_seconds(left_s)} for --lock-wait"
+            )
+            time.sleep(left_s)

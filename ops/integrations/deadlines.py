@@ -1,0 +1,125 @@
+"""Lets the entries of a cache expire by the wall clock.
+
+The cluster's time stands still during an outage, so a time to live may end late. It still frees the space.
+But each entry also has a *deadline* on the wall clock, after which readers take it for missing. Older
+releases must read the same entries, so the deadline has two forms:
+
+- A *stamp* follows a pickle, where ``pickle.loads`` ignores it. It costs no round trip.
+- A *note* is another entry of the map. It serves integers, to which the cluster adds, and values in parts.
+  It holds only for the ``Entry.expires`` that it names. So an increment keeps it, and any other write voids
+  it.
+
+An entry with neither has only its time to live. It is from an older release, or its writer has died.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import struct
+import time
+from collections.abc import Mapping
+from typing import Any, Final
+
+from quorate.ops.integrations.clients import call_each, time_to_live
+from quorate.ops.integrations.parts import WHOLE_BYTES_MAX, LargeMap, is_reference
+from quorate.primitives.types.map.handle import Entry
+
+WINDOW: Final = 200
+"""Calls that are under way at a time."""
+MARGIN_S: Final = 600.0
+"""A note lives this much longer than its entry, whose group may be down while the note's is not."""
+_STAMP: Final = struct.Struct(">dc")
+"""The deadline, and which call wrote it. A pickle ends with a full stop, and a reference with a digit."""
+_SET: Final = b"S"
+_ADDED: Final = b"A"
+_NO_NOTE: Final = (math.inf, None)
+"""A note has the deadline and ``Entry.expires``."""
+
+
+def _is_stamped(stored: Any) -> bool:
+    return isinstance(stored, bytes) and stored.endswith((_SET, _ADDED))
+
+
+def _deadline(stored: Any, note: Any) -> float:
+    return float(_STAMP.unpack(stored[-_STAMP.size :])[0] if _is_stamped(stored) else note[0])
+
+
+def _note_key(key: str | bytes) -> bytes:
+    """Differs from all keys of the cache, which are texts or 32 bytes."""
+    return b"until " + (hashlib.sha256(key.encode()).digest() if isinstance(key, str) else key)
+
+
+def stamped(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
+    """Returns what to store for a pickle or an integer. Call :func:`note` after it is stored."""
+    if ttl is None or not isinstance(value, bytes) or len(value) + _STAMP.size > WHOLE_BYTES_MAX:
+        return value
+    return value + _STAMP.pack(time.time() + ttl, _ADDED if is_added else _SET)
+
+
+def note(large: LargeMap, written: Mapping[Any, Any], ttl: float | None, *, timeout: float) -> None:
+    """Notes the deadlines of those entries that have no stamp."""
+    keys = [key for key, value in written.items() if not _is_stamped(value)]
+    if ttl is None or not keys:
+        return
+    # In this order: if another write comes in between, the note is void rather than wrong.
+    entries = call_each(large.client, WINDOW, large.map.entry, zip(keys), timeout=timeout)
+    seconds = call_each(large.client, WINDOW, large.map.ttl, zip(keys), timeout=timeout)
+    notes: dict[Any, Any] = {
+        _note_key(key): [time.time() + left, entry.expires]
+        for key, entry, left in zip(keys, entries, seconds, strict=True)
+        if entry is not None and left is not None
+    }
+    large.map.put_many(notes, ttl=time_to_live(ttl + MARGIN_S), timeout=timeout)
+
+
+def _notes(large: LargeMap, found: Mapping[Any, Any], timeout: float) -> dict[Any, Any]:
+    wanted: dict[Any, Any] = {_note_key(key): key for key, value in found.items() if not _is_stamped(value)}
+    notes = large.map.get_many(wanted, timeout=timeout) if wanted else {}
+    return {wanted[key]: one for key, one in notes.items()}
+
+
+def _is_overdue(entry: Entry[Any], note: Any) -> bool:
+    if entry.expires is None or _deadline(entry.value, note) > time.time():
+        return False
+    if not _is_stamped(entry.value):
+        return bool(note[1] == entry.expires)
+    # An older release's ``touch`` leaves the stamp as it is. A lock that it has renewed must stay taken.
+    return entry.value.endswith(_SET) or entry.revision == entry.created
+
+
+def alive(large: LargeMap, found: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:
+    """Returns what was found in the map, without the entries that are past their deadlines."""
+    notes, kept = _notes(large, found, timeout), {}
+    for key, stored in found.items():
+        own = notes.get(key, _NO_NOTE)
+        if _deadline(stored, own) > time.time():
+            kept[key] = stored
+        elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(entry, own):
+            kept[key] = entry.value
+    return kept
+
+
+def is_overdue(large: LargeMap, key: Any, entry: Entry[Any], *, timeout: float) -> bool:
+    """Whether an entry is past its deadline."""
+    if entry.expires is None:
+        return False
+    return _is_overdue(entry, _notes(large, {key: entry.value}, timeout).get(key, _NO_NOTE))
+
+
+def renew(large: LargeMap, key: Any, ttl: float | None, *, timeout: float) -> bool:
+    """Sets an entry's time to live and its deadline. Returns False if it is missing or overdue."""
+    while entry := large.map.entry(key, timeout=timeout):
+        if is_overdue(large, key, entry, timeout=timeout):
+            break
+        stored: Any = entry.value
+        if not isinstance(stored, bytes) or is_reference(stored):
+            if not large.set_ttl(key, ttl, timeout=timeout):
+                break
+        else:
+            stored = stamped(stored[: -_STAMP.size] if _is_stamped(stored) else stored, ttl)
+            if not large.map.replace(key, stored, revision=entry.revision, ttl=ttl, timeout=timeout):
+                continue
+        note(large, {key: stored}, ttl, timeout=timeout)
+        return True
+    return False

@@ -1,0 +1,40 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+
+/** The entries that a call returns. It finds keys as the cluster does: bytes and integers by their values. */
+final class Found<K, V> extends LinkedHashMap<K, V> {
+    private static final long serialVersionUID = 1;
+    /** The arrays among its keys, by their contents. */
+    private final HashMap<String, byte[]> arrays = new HashMap<>();
+
+    /** Returns the object that stands for the key here. */
+    private Object own(Object key) {
+        if (key instanceof byte[] bytes) return arrays.getOrDefault(new String(bytes, ISO_8859_1), bytes);
+        boolean isNarrow = key instanceof Integer || key instanceof Short || key instanceof Byte;
+        return isNarrow && !super.containsKey(key) ? (Object) ((Number) key).longValue() : key;
+    }
+
+    @Override
+    @SuppressWarnings("unchecked")
+    public V put(K key, V value) {
+        if (containsKey(key)) return super.put((K) own(key), value);
+        if (key instanceof byte[] bytes) arrays.put(new String(bytes, ISO_8859_1), bytes);
+        return super.put(key, value);
+    }
+
+    @Override
+    public V get(Object key) { return super.get(own(key)); }
+
+    @Override
+    public V getOrDefault(Object key, V fallback) { return super.getOrDefault(own(key), fallback); }
+
+    @Override
+    public boolean containsKey(Object key) { return super.containsKey(own(key)); }
+
+    @Override
+    public V remove(Object key) { return super.remove(own(key)); }
+}

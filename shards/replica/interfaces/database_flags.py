@@ -1,0 +1,17 @@
+"""How a message names a cluster on a database in a command for the operator.
+
+Without the schema, such a command would serve or recover the cluster in the default schema. The URL stays a
+placeholder, since it may have a password.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+DATABASE_FLAGS: Final = "--database URL --database-schema NAME"
+RECOVER_COMMAND: Final = f"`quorate recover {DATABASE_FLAGS}`"
+
+
+def with_schema(text: str, schema: str) -> str:
+    """Fills in the schema wherever ``text`` has :data:`DATABASE_FLAGS`."""
+    return text.replace(DATABASE_FLAGS, f"{DATABASE_FLAGS.removesuffix('NAME')}{schema}")

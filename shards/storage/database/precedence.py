@@ -1,0 +1,40 @@
+"""Lets the standby with the right state machines take over first. Another would refuse their calls."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.shards.storage.database.journal import Report
+from quorate.shards.storage.database.ports import Ports
+from quorate.shards.storage.database.reports import active_report, lacked_machines
+from quorate.shards.storage.database.roles import LOOK_MS, STANDBY, Roles
+
+FRESH_MS: Final = 3 * LOOK_MS
+"""A standby whose report is older may have died together with the active process."""
+
+
+class Precedence:
+    """Runs on the thread of the roles."""
+
+    def __init__(self, roles: Roles) -> None:
+        self._roles: Final = roles
+        self._active: Report | None = None
+        """The last active process. One that stops deletes its report."""
+
+    def check(self) -> None:
+        """Decides whether this process gives way to another standby. Call it after each report."""
+        roles, look = self._roles, self._roles.look
+        if look is None:
+            return
+        self._active = active_report(look) or self._active
+        own = [self._rank(one) for one in look.reports if one.id == roles.id]
+        able = [
+            self._rank(one)
+            for one in look.reports
+            if one.role == STANDBY and one.silent_ms <= FRESH_MS and one.lag_ms <= roles.settings.gone_ms
+        ]
+        roles.gives_way = bool(own and able) and min(able) < own[0]
+
+    def _rank(self, report: Report) -> tuple[int, int]:
+        """Lower is better. The active process may be unknown, or may itself lack a machine."""
+        return len(lacked_machines(report, self._active)), -len(Ports.decode(report.ports).machines)

@@ -1,0 +1,110 @@
+"""Root's work in a folder of another user, such as a node's data directory or a folder of backups.
+
+That user can put a link where root is about to write, and so reach any file of the host. So the store and the
+backups create files only by :func:`open_to_write`, and change owners only by :func:`give_to_owner`. RocksDB
+opens its files by itself, so a folder is also checked by :func:`refuse_links` when it is locked.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+
+def open_to_write(path: Path, flags: int = os.O_WRONLY | os.O_TRUNC) -> int:
+    """Opens a file, and creates it (mode 0600) if there is none. As root in another user's folder, follows no
+    link, hard or symbolic. Raises ``OSError``."""
+    flags |= os.O_CREAT | os.O_CLOEXEC
+    if not _is_foreign(path.parent):
+        return os.open(path, flags, 0o600)
+    try:
+        descriptor = os.open(path, flags & ~os.O_TRUNC | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+    except OSError as error:
+        if error.errno == errno.ELOOP:
+            raise _refusal(path) from None
+        raise
+    try:
+        found = os.fstat(descriptor)
+        if _is_hard_link(found, path.parent.stat().st_uid) or not stat.S_ISREG(found.st_mode):
+            raise _refusal(path)
+        if flags & os.O_TRUNC:
+            os.ftruncate(descriptor, 0)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
+    """As root in another user's folder, raises ``OSError`` if one of the entries with these names leads, at
+    any depth, to a file that is not that user's. Root's own links are accepted."""
+    if not _is_foreign(folder):
+        return
+    owner = folder.stat().st_uid
+    left = [path for path in folder.iterdir() if is_used(path.name)]
+    seen: set[tuple[int, int]] = set()
+    while left:
+        path = left.pop()
+        found = path.lstat()
+        is_link = stat.S_ISLNK(found.st_mode)
+        if is_link and found.st_uid != 0 and not (path.exists() and path.stat().st_uid == found.st_uid):
+            raise _refusal(path)
+        if _is_hard_link(found, owner):
+            raise _refusal(path)
+        if path.is_dir():
+            found = path.stat()
+            if (found.st_dev, found.st_ino) not in seen:
+                seen.add((found.st_dev, found.st_ino))
+                left.extend(path.iterdir())
+
+
+def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
+    """As root, gives the entries with these names to the user who owns their folder. That user could not open
+    them otherwise."""
+    if os.geteuid() != 0:
+        return
+    with suppress(OSError):  # The folder may have been set aside.
+        opened = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            owner = os.fstat(opened)
+            for name in os.listdir(opened) if owner.st_uid else []:
+                if is_used(name):
+                    _give(opened, name, owner)
+        finally:
+            os.close(opened)
+
+
+def _give(folder: int, name: str, owner: os.stat_result) -> None:
+    """Follows no link, hard or symbolic."""
+    # Some file systems refuse root. The node then names the file that it cannot open.
+    with suppress(OSError):
+        entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+        try:
+            found = os.fstat(entry)
+            is_folder = stat.S_ISDIR(found.st_mode)
+            for inner in os.listdir(entry) if is_folder else []:
+                _give(entry, inner, owner)
+            if found.st_uid == 0 and (is_folder or (stat.S_ISREG(found.st_mode) and found.st_nlink == 1)):
+                os.fchown(entry, owner.st_uid, owner.st_gid)
+        finally:
+            os.close(entry)
+
+
+def _is_foreign(folder: Path) -> bool:
+    return os.geteuid() == 0 and folder.stat().st_uid != 0
+
+
+def _is_hard_link(found: os.stat_result, owner: int) -> bool:
+    """Whether it is a further name of a file that does not belong to ``owner``."""
+    return not stat.S_ISDIR(found.st_mode) and found.st_nlink > 1 and found.st_uid != owner
+
+
+def _refusal(path: Path) -> OSError:
+    text = (
+        f"root follows no link at {path.name} in another user's folder; remove it, or run this as that user"
+    )
+    return OSError(errno.ELOOP, text, str(path))

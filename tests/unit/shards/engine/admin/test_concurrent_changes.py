@@ -1,0 +1,124 @@
+"""Changes of the cluster that arrive together have the effect of one after the other."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+
+from quorate.ops.nodes.new_tokens import new_token
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.ids import SYSTEM_GROUP
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
+from quorate.shards.engine.access.audit import Caller
+from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.system.quotas import quotas
+from quorate.shards.replica.system.timing import timing_of
+from tests.fuzz.whole_nodes import Stage
+
+pytestmark = pytest.mark.interpreted
+Request = Sequence[Any]
+
+
+class Administered(Stage):
+    def __init__(self) -> None:
+        super().__init__()
+        self.begin(Caller("test", is_trusted=True))
+
+    @property
+    def leader(self) -> Engine:
+        [found] = [one.engine for one in self.cluster.up.values() if one.engine.groups[SYSTEM_GROUP].leads]
+        return found
+
+    def send(self, *requests: Request) -> None:
+        self.received.clear()
+        for at, request in enumerate(requests):
+            self.frame(FrameKind.ADMIN, encode_control(FrameKind.ADMIN, [at, *request])[HEADER_BYTES:])
+
+    def done(self) -> list[bool]:
+        """Whether each request has succeeded."""
+        frames = [frame for frame in self.received if frame[4] == FrameKind.ADMIN_REPLY]
+        return [one[1] == Code.OK for one in sorted(decode_control(one[HEADER_BYTES:])[0] for one in frames)]
+
+    def together(self, *requests: Request) -> list[bool]:
+        self.send(*requests)
+        self.run(300)
+        return self.done()
+
+
+@pytest.fixture(scope="module")
+def stage() -> Administered:
+    return Administered()
+
+
+def right(role: str, right: str, name: str) -> Request:
+    return "role-set", role, right, None, "", name, False
+
+
+def names(stage: Administered, role: str) -> set[str]:
+    return {grant.name for grant in stage.leader.cluster.access.roles[role]}
+
+
+def test_no_change_runs_while_the_record_of_another_is_unapplied(
+    stage: Administered, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader = stage.leader
+    operations = leader._serving._admin._of_cluster.operations
+    changes = [name for name in operations if name not in READ_ONLY]
+    seen: list[tuple[str, bool]] = []
+
+    def run(self: object, now_ms: int, name: str, arguments: list[Any]) -> Any:
+        seen.append((name, f"before {name}" in leader.cluster.access.roles))
+        return original(self, now_ms, name, arguments)
+
+    original = type(leader._serving._admin._of_cluster).run
+    monkeypatch.setattr(type(leader._serving._admin._of_cluster), "run", run)
+    for name in changes:
+        stage.together(right(f"before {name}", "read", "x"), (name, None))
+        assert seen[-1] == (name, True)
+
+
+def test_changes_of_one_row_all_take_effect(stage: Administered) -> None:
+    assert all(stage.together(right("app", "write", "secret")))
+    assert all(
+        stage.together(
+            right("app", "none", "secret"),
+            *(right("app", "read", name) for name in "abc"),
+            ("quota-set", "shop", 100),
+            ("limits-set", "shop", "bytes", 1000),
+            ("limits-set", "shop", "watches", 10),
+            ("timing", 2000, -1),
+            ("timing", -1, 200),
+        )
+    )
+    assert names(stage, "app") == set("abc")
+    assert quotas(stage.leader.cluster.settings)["shop"] == {"keys": 100, "bytes": 1000, "watches": 10}
+    assert timing_of(stage.leader.cluster) == (2000, 200)
+
+
+def test_a_check_sees_the_change_before_it(stage: Administered) -> None:
+    assert all(stage.together(right("used", "read", "x"), right("unused", "read", "x")))
+    assert stage.together(("user-set", "bob", ["used"]), ("role-remove", "used")) == [True, False]
+    assert stage.together(("role-remove", "unused"), ("user-set", "bob", ["unused"])) == [True, False]
+    tokens = [new_token(user)[1] for user in ("first", "second")]
+    for token in tokens:
+        assert all(stage.together(("user-set", token.user, ["admin"]), ("token-add", *token)))
+    stage.begin(Caller("test", "first", is_trusted=True, token=tokens[0].id))
+    assert stage.together(("access-switch", True)) == [True]
+    stage.begin(Caller("test", is_trusted=True))
+    assert stage.together(*(("token-revoke", token.id) for token in tokens)) == [True, False]
+
+
+@pytest.mark.parametrize("after_ms", range(6))
+def test_no_change_is_undone_when_the_leader_changes(stage: Administered, after_ms: int) -> None:
+    role, leader = f"moving {after_ms}", stage.leader
+    stage.send(*(right(role, "read", name) for name in "abcd"))
+    stage.run(after_ms * 4)
+    assert leader.groups[SYSTEM_GROUP].transfer(leader.node % 3 + 1)
+    stage.cluster.up[leader.node].wake(0)
+    stage.run(1000)
+    done = {name for name, is_done in zip("abcd", stage.done(), strict=True) if is_done}
+    assert all(stage.together(right(role, "read", "last")))
+    assert names(stage, role) >= {*done, "last"}
