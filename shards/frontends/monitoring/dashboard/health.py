@@ -539,7 +539,7 @@ def _about_changes(cluster: Cluster, is_on_database: bool) -> list[Reason]:
 
 def _about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
     """A leader with an older release may have accepted the removals of all data groups."""
-    emptied = set(cluster.get("emptied_groups", ()))
+    emptied = set(cluster.get("emptied_groups", []))
     known = {group["group"] for group in groups} - {SYSTEM_GROUP}
     if not known or not known <= emptied or len(known) < cluster["groups"]:
         return []
