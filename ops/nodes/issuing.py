@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
 import ssl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -55,8 +58,11 @@ def create_ca(directory: Path, days: int, *, force: bool = False) -> Issued:
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(signs_certificates=True), critical=True)
     )
-    issued = _write(directory, CA, key, builder.sign(key, hashes.SHA256()), (), force=force)
-    _write_certificates_only(directory, issued.certificate.read_bytes())
+    with trying_to(f"write to {directory}"):
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with _locked(directory):
+        issued = _write(directory, CA, key, builder.sign(key, hashes.SHA256()), (), force=force)
+        _write_certificates_only(directory, issued.certificate.read_bytes())
     return issued
 
 
@@ -78,6 +84,30 @@ def revoke(directory: Path, name: str) -> int:
     Failure."""
     if name == CA:
         raise UsageError("the CA cannot revoke itself: create another one, and change to it")
+    with _locked(directory):
+        return _revoke(directory, name)
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Makes other commands wait for a CA's directory. Otherwise one would overwrite the revocation of
+    another, or leave its key beside the other's certificate."""
+    with ExitStack() as stack:
+        with trying_to(f"lock {directory}"):
+            try:
+                folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+            except FileNotFoundError:
+                raise _no_ca(_paths(directory, CA)[0]) from None
+            stack.callback(os.close, folder)
+            fcntl.flock(folder, fcntl.LOCK_EX)
+        yield
+
+
+def _no_ca(path: Path) -> Failure:
+    return Failure(f"there is no {path}; create a CA first: quorate cert ca --dir {path.parent}")
+
+
+def _revoke(directory: Path, name: str) -> int:
     authority, key = _load_ca(directory)
     path, (ca_path, _) = directory / f"{name}.crt", _paths(directory, CA)
     try:
@@ -118,6 +148,11 @@ def _issue(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, for
             f"{name!r} cannot name a certificate: use up to 63 letters, digits, '_', '.', '@' and '-', "
             f"but not {CA!r}"
         )
+    with _locked(directory):
+        return _sign(directory, name, hosts, days, force=force)
+
+
+def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool) -> Issued:
     ca_certificate, ca_key = _load_ca(directory)
     now, last = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
     if last <= now:
@@ -185,8 +220,7 @@ def _load_ca(directory: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivate
         try:
             contents.append(path.read_bytes())
         except FileNotFoundError:
-            text = f"there is no {path}; create a CA first: quorate cert ca --dir {directory}"
-            raise Failure(text) from None
+            raise _no_ca(path) from None
         except OSError as error:
             raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
     try:
@@ -224,7 +258,6 @@ def _write(
         if path.exists() and not force:
             raise Failure(f"{path} exists already; --force replaces it, or choose another --dir")
     with trying_to(f"write to {directory}"):
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         _create(key_path, encoded, 0o600, force=force)
         _create(certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, force=force)
     return Issued(certificate_path, key_path, hosts, certificate.not_valid_after_utc)

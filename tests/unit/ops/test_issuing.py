@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 import re
 import ssl
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,6 +15,7 @@ from cryptography import x509
 
 from quorate.ops.cli import app
 from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.nodes import issuing
 from quorate.ops.nodes.hosts import host_of
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
 
@@ -121,3 +126,37 @@ def test_clients_of_etcd_can_read_the_ca_after_a_certificate_was_revoked(
     assert read_as_go(readable) == first + read_as_go(other / "ca-certificates-only.pem")
     create_ca(mine, 1, force=True)
     assert read_as_go(readable) == read_as_go(ca) != first
+
+
+def test_concurrent_revocations_all_count(tmp_path: Path) -> None:
+    create_ca(tmp_path, 1)
+    names = [create_client(tmp_path, f"u{number}", 1).certificate.stem for number in range(6)]
+    with ThreadPoolExecutor(len(names)) as pool:
+        assert sorted(pool.map(partial(revoke, tmp_path), names)) == [1, 2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("command", ["ca", "node n1", "client alice", "revoke alice"])
+def test_a_command_changes_files_only_while_others_must_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    create_ca(tmp_path, 1)
+    create_client(tmp_path, "alice", 1)
+    written, folder = [], os.open(tmp_path, os.O_RDONLY)
+
+    def check_lock(directory: Path) -> None:
+        with pytest.raises(BlockingIOError):
+            fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        written.append(directory)
+
+    monkeypatch.setattr(issuing, "sync_directory", check_lock)
+    commands = {
+        "ca": partial(create_ca, tmp_path, 1, force=True),
+        "node n1": partial(create_node, tmp_path, "n1", (), 1),
+        "client alice": partial(create_client, tmp_path, "alice", 1, force=True),
+        "revoke alice": partial(revoke, tmp_path, "alice"),
+    }
+    try:
+        commands[command]()
+    finally:
+        os.close(folder)
+    assert written
