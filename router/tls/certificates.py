@@ -12,8 +12,8 @@ from typing import Any, Final
 from quorate.primitives.public import publish
 from quorate.router.small_files import read_small
 from quorate.router.tls.pem import certificates_in, fault_of_certificate, fault_of_key
-from quorate.router.tls.revoked import Revoked, read_revoked
-from quorate.router.tls.x509 import Certificate
+from quorate.router.tls.revoked import Revoked, is_listed, joined, read_revoked
+from quorate.router.tls.x509 import Certificate, Origin
 
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
 """The environment variables with the default files of a client."""
@@ -90,9 +90,9 @@ class Credentials:
         """Of files that could not be used."""
         self._is_told = False
         """Whether the caller knows that they cannot be used."""
-        self.revoked: Revoked = frozenset()
-        self._intermediates: Final[dict[bytes, Revoked]] = {}
-        """By the name of a certificate's issuer. A resumed session of TLS 1.2 has forgotten its own."""
+        self.revoked: Revoked = {}
+        self._intermediates: Final[dict[tuple[bytes, bytes], frozenset[Origin]]] = {}
+        """By the name and key id of the issuer. A resumed session of TLS 1.2 has forgotten its own."""
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
         """For connections to nodes, for those to this node, for those of clients that may show a token
         instead of a certificate, and for those of etcd's clients."""
@@ -105,7 +105,8 @@ class Credentials:
         if stamp == self._stamp or (stamp == self._faulty and self._is_told):
             return False
         try:
-            self.revoked |= _load_revoked(self.files, waits=False)  # Even if the other files are refused.
+            # Revocations count even if the other files are refused.
+            self.revoked = joined(self.revoked, _load_revoked(self.files, waits=False))
             for path in (self.files.cert, self.files.key):
                 if path is not None:
                     read_file(os.fspath(path))  # OpenSSL would wait for a pipe, and read a device for ever.
@@ -153,20 +154,40 @@ class Credentials:
             raise ValueError(text) from error
 
     def _with_intermediates(self, certificate: Certificate, tls: Any) -> Certificate:
-        known = self._intermediates.get(certificate.issuer, frozenset())
+        issuer = certificate.issuer, certificate.issuer_key_id
+        known = self._intermediates.get(issuer, frozenset())
         if tls.session_reused:
             certificate.intermediates = known
-        elif between := tls._sslobj.get_verified_chain()[1:-1]:  # It is public from Python 3.13 on.
-            signers = [Certificate(ssl.PEM_cert_to_DER_cert(one.public_bytes())) for one in between]
-            certificate.intermediates = frozenset((one.issuer, one.serial) for one in signers)
+        else:
+            certificate.intermediates = _intermediates_of(tls)
             if tls.version() == "TLSv1.2":
-                self._intermediates[certificate.issuer] = known | certificate.intermediates
+                self._intermediates[issuer] = known | certificate.intermediates
         return certificate
 
     def is_revoked(self, certificate: Certificate) -> bool:
         """Whether a certificate that TLS has accepted is revoked, or an intermediate CA above it."""
-        is_listed = (certificate.issuer, certificate.serial) in self.revoked
-        return is_listed or not certificate.intermediates.isdisjoint(self.revoked)
+        if is_listed(certificate.origin(), self.revoked):
+            return True
+        return any(is_listed(one, self.revoked) for one in certificate.intermediates)
+
+
+def _intermediates_of(tls: Any) -> frozenset[Origin]:
+    """The intermediate CAs above the other end's certificate. Raises ValueError."""
+    verified = tls._sslobj.get_verified_chain()  # It is public from Python 3.13 on.
+    chain = [Certificate(ssl.PEM_cert_to_DER_cert(raw.public_bytes())) for raw in verified]
+    found = {one.origin() for one in chain[1:-1]}
+    if chain[-1].names_as_issuer(chain[-1]):
+        return frozenset(found)
+    # OpenSSL stops at the first certificate that is in the CA's file. Those above it may be revoked, too.
+    trusted = [Certificate(encoded) for encoded in tls.context.get_ca_certs(binary_form=True)]
+    pending = [chain[-1]]
+    while pending:
+        lower = pending.pop()
+        if not lower.names_as_issuer(lower):
+            found.add(lower.origin())
+            pending.extend([one for one in trusted if lower.names_as_issuer(one)])
+            trusted = [one for one in trusted if one not in pending]
+    return frozenset(found)
 
 
 def _stamp(files: Tls) -> Stamp:
@@ -195,6 +216,8 @@ def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
         context.load_default_certs(ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH)
     else:
         _load_authorities(context, os.fspath(files.ca))
+        # An intermediate CA needs no root, which would let in all that the root's other CAs sign.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if files.cert is not None:
         _load_own(context, os.fspath(files.cert), None if files.key is None else os.fspath(files.key))
     elif files.key is not None:
@@ -214,7 +237,7 @@ def _load_authorities(context: ssl.SSLContext, path: str) -> None:
 
 def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
     if files.ca is None:
-        return frozenset()
+        return {}
     path = os.fspath(files.ca)
     content = read_file(path, waits=waits)
     try:

@@ -6,35 +6,52 @@ import re
 from typing import Any, Final
 
 from quorate.router.tls.pem import certificates_in, lists_in
-from quorate.router.tls.x509 import issuer_of_list
+from quorate.router.tls.x509 import Certificate, Origin, issuer_of_list
 
 _LIST: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
 
-Revoked = frozenset[tuple[bytes, int]]
-"""The CA's name and the serial number of each revoked certificate."""
+Revoked = dict[tuple[bytes, int], frozenset[bytes]]
+"""By the CA's name and the serial number of each revoked certificate: the key ids of the CAs that have
+revoked it. A CA and its successor may have the same name, and both count their certificates from 1."""
+
+
+def is_listed(origin: Origin, revoked: Revoked) -> bool:
+    """Whether a certificate is revoked. If it or the CA lacks a key id, the name and the number decide."""
+    issuer, serial, key_id = origin
+    ids = revoked.get((issuer, serial))
+    return ids is not None and (not key_id or key_id in ids or b"" in ids)
+
+
+def joined(one: Revoked, other: Revoked) -> Revoked:
+    """The certificates that either has."""
+    both = dict(one)
+    for listed, ids in other.items():
+        both[listed] = both[listed] | ids if listed in both else ids
+    return both
 
 
 def read_revoked(content: bytes) -> Revoked:
     """Parses a file of lists. Raises ValueError. A list counts after its date of renewal, too."""
     lists = lists_in(content)
     if not lists:
-        return frozenset()
-    found: set[tuple[bytes, int]] = set()
+        return {}
+    found: Revoked = {}
     try:
         from cryptography import x509  # which takes time to load
 
-        authorities = [x509.load_der_x509_certificate(one) for one in certificates_in(content)]
+        authorities = {one: x509.load_der_x509_certificate(one) for one in certificates_in(content)}
         for encoded in lists:
             revoked = x509.load_der_x509_crl(encoded)
-            if not any(_has_signed(authority, revoked) for authority in authorities):
+            signers = [one for one, authority in authorities.items() if _has_signed(authority, revoked)]
+            if not signers:
                 raise ValueError("a list of revoked certificates is from another CA, which the file lacks")
-            issuer = issuer_of_list(encoded)
-            found.update((issuer, int(one.serial_number)) for one in revoked)
+            issuer, ids = issuer_of_list(encoded), frozenset([Certificate(one).key_id() for one in signers])
+            found = joined(found, {(issuer, int(entry.serial_number)): ids for entry in revoked})
     except ValueError:
         raise
     except Exception as error:  # The library's errors have no common class.
         raise ValueError(f"a list of revoked certificates cannot be read: {error}") from error
-    return frozenset(found)
+    return found
 
 
 def take_lists(content: bytes, authority: Any) -> tuple[bytes, set[int]]:

@@ -17,6 +17,7 @@ _SEQUENCE: Final = 0x30
 _VERSION: Final = 0xA0
 _EXTENSIONS: Final = 0xA3
 _UTC_TIME: Final = 0x17
+_KEY_ID_FIELD: Final = 0x80
 _DNS_NAME: Final = 0x82
 _IP_ADDRESS: Final = 0x87
 _TEXTS: Final = {
@@ -32,12 +33,17 @@ _TEXTS: Final = {
 """The encoding of each type of text, as OpenSSL reads it."""
 _COMMON_NAME: Final = b"\x55\x04\x03"
 _ALTERNATIVE_NAMES: Final = b"\x55\x1d\x11"
+_KEY_ID: Final = b"\x55\x1d\x0e"
+_AUTHORITY_KEY_ID: Final = b"\x55\x1d\x23"
 _EXTENDED_KEY_USAGE: Final = b"\x55\x1d\x25"
 _SERVER_AUTH: Final = b"\x2b\x06\x01\x05\x05\x07\x03\x01"
 _LONG: Final = 0x80
 """A longer element says in how many bytes its length is."""
 _LENGTH_BYTES_MAX: Final = 4
 _LAST_CENTURY: Final = "50"
+
+Origin = tuple[bytes, int, bytes]
+"""The name of a certificate's CA, its serial number, and the id of the CA's key, which may be empty."""
 
 
 class Element(NamedTuple):
@@ -55,10 +61,12 @@ class Certificate:
     __slots__ = (
         "_common_names",
         "_extensions",
+        "_subject",
         "_validity",
         "intermediates",
         "is_for_servers",
         "issuer",
+        "issuer_key_id",
         "name",
         "serial",
     )
@@ -77,8 +85,9 @@ class Certificate:
         self.serial: Final = int.from_bytes(fields[0].content, "big", signed=True)
         self.issuer: Final = comparable_name(fields[2].whole)
         """The name of the CA that has signed it."""
-        self.intermediates: frozenset[tuple[bytes, int]] = frozenset()
-        """The issuer and the serial number of each CA between it and the root, if a handshake has told."""
+        self.intermediates: frozenset[Origin] = frozenset()
+        """The origin of each CA between it and the root, if a handshake has told."""
+        self._subject: Final = fields[4].whole
         self._validity: Final = fields[3].content
         self._common_names: Final = _common_names(fields[4].content)
         self.name: Final = self._common_names[-1] if self._common_names else ""
@@ -89,6 +98,23 @@ class Certificate:
             one.content == _SERVER_AUTH for one in elements(usage)
         )
         """Whether it names servers in its extended key usage, as the certificates of nodes do."""
+        ids = elements(self._extension(_AUTHORITY_KEY_ID) or b"")
+        self.issuer_key_id: Final = b"".join([one.content for one in ids if one.tag == _KEY_ID_FIELD])
+        """Tells its CA from others of the same name; empty if it has none."""
+
+    def origin(self) -> Origin:
+        """The fields by which a revocation list finds it."""
+        return self.issuer, self.serial, self.issuer_key_id
+
+    def key_id(self) -> bytes:
+        """The id of its own key; empty if it has none. Raises ValueError."""
+        return self._extension(_KEY_ID) or b""
+
+    def names_as_issuer(self, authority: Certificate) -> bool:
+        """Whether it names this CA as its issuer. This checks no signature. Raises ValueError."""
+        if self.issuer != comparable_name(authority._subject):
+            return False
+        return not self.issuer_key_id or authority.key_id() in (b"", self.issuer_key_id)
 
     def hosts(self) -> list[str]:
         """The hosts that it names. Raises ValueError."""

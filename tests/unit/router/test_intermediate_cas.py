@@ -1,0 +1,77 @@
+"""Any CA in the file is trusted, and a revocation list reaches only what is below the CA that signed it."""
+
+import pytest
+
+from quorate.router.tls import TlsFailed
+from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.tlssession import TlsSession
+from tests.helpers.pki import CLIENT, SERVER, Signed
+
+BOTH = SERVER, CLIENT
+
+
+@pytest.fixture(params=["accepts", "dials"])
+def objection(request, tmp_path):
+    """Tells why an end that has ``trusted`` in its CA's file refuses a certificate; empty if it does not."""
+
+    def judge(trusted, shown):
+        own = Signed("own")
+        judging = Credentials(Signed("n1", own, BOTH).save(tmp_path / "judging", trusted))
+        judged = Credentials(shown.save(tmp_path / "judged", own.pem))
+        if request.param == "dials":
+            end = client = TlsSession(judging, "127.0.0.1")
+            server = TlsSession(judged, None)
+        else:
+            client = TlsSession(judged, "127.0.0.1")
+            end = server = TlsSession(judging, None)
+        try:
+            server.advance(client.advance(server.advance(client.advance(b""))))
+        except TlsFailed as error:
+            return error.strerror
+        assert end.is_open
+        return end.objection
+
+    return judge
+
+
+def test_an_intermediate_ca_is_trusted_without_its_root_and_its_siblings(objection):
+    root = Signed("root")
+    own, web = Signed("cluster", root, serial=2), Signed("web", root, serial=3)
+    node = Signed("n2", own, BOTH)
+    assert not objection(own.pem, node)
+    assert objection(own.pem + own.revoking(node), node) == REVOKED
+    assert "not signed by the given CA" in objection(own.pem, Signed("wiki", web, BOTH))
+
+
+@pytest.mark.parametrize("names_key", [True, False])
+def test_an_intermediate_ca_in_the_file_can_be_revoked(objection, names_key):
+    root = Signed("root", names_key=names_key)
+    upper = Signed("upper", root, serial=2, names_key=names_key)
+    lower = Signed("lower", upper, serial=3, names_key=names_key)
+    node = Signed("n2", lower, BOTH, names_key=names_key)
+    for trusted in (root.pem + upper.pem, root.pem + upper.pem + lower.pem):
+        assert not objection(trusted + root.revoking(Signed("other", root, serial=9)), node)
+        assert objection(trusted + root.revoking(upper), node) == REVOKED
+        assert objection(trusted + upper.revoking(lower), node) == REVOKED
+
+
+def test_a_root_is_not_revoked_with_a_certificate_that_has_its_number(objection):
+    root = Signed("root", serial=1)
+    listed = root.revoking(Signed("lost", root, BOTH, serial=1))
+    assert not objection(root.pem + listed, Signed("n2", root, BOTH, serial=2))
+
+
+def test_a_list_spares_the_certificates_of_a_successor_with_the_same_name(objection):
+    old, new = Signed("CA"), Signed("CA")
+    lost, fresh = (Signed("n2", ca, BOTH, serial=2) for ca in (old, new))
+    trusted = old.pem + new.pem + old.revoking(lost)
+    assert (objection(trusted, lost), objection(trusted, fresh)) == (REVOKED, "")
+    trusted += new.revoking(fresh)
+    assert objection(trusted, lost) == objection(trusted, fresh) == REVOKED
+
+
+@pytest.mark.parametrize("ca_names_key", [True, False])
+def test_a_list_counts_if_the_ca_or_the_certificate_has_no_key_id(objection, ca_names_key):
+    root = Signed("CA", names_key=ca_names_key)
+    lost = Signed("n2", root, BOTH, serial=2, names_key=not ca_names_key)
+    assert objection(root.pem + root.revoking(lost), lost) == REVOKED
