@@ -8,13 +8,18 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Iterable
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from quorate.router.addresses import numeric_address
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls, explain, read_certificates
 from quorate.router.tls.x509 import Certificate
 
 T = TypeVar("T")
+
+_WORKS: Final = 0
+_NODES_REFUSE: Final = 1
+_ALL_REFUSE: Final = 2
+"""How bad a node's certificate is. One that only other nodes refuse still serves a cluster of one node."""
 
 
 def objection_to_peer(certificate: Certificate | None) -> str | None:
@@ -35,7 +40,8 @@ class CannotReplace(Exception):
 
 class NodeCertificateCheck:
     """Judges a node's certificate whenever its files are read. At the start it accepts one that has expired,
-    or that the CA has not signed. Later, such a certificate does not replace one that works."""
+    that the CA has not signed, or that lacks client authentication. Later, such a certificate does not
+    replace a better one."""
 
     def __init__(self) -> None:
         self._used: Credentials | None = None
@@ -46,31 +52,51 @@ class NodeCertificateCheck:
         path = _path(files)
         if not _read(path, lambda own: own.is_for_servers, waits=True):
             raise CertificateError(f"{path} is not a node's certificate; create one with `quorate cert node`")
-        if not all(os.path.isfile(one) for one in (files.ca, files.cert, files.key) if one is not None):
-            return  # A pipe cannot be read once more.
+        if not _can_be_read_again(files):
+            return
         new = Credentials(files)
-        fault = _fault(new)
-        if fault is not None and self._used is not None and _fault(self._used) is None:
+        grade, fault = _fault(new)
+        if grade != _WORKS and self._used is not None and _fault(self._used)[0] < grade:
             raise CannotReplace(f"{path}: {fault}")
         self._used = new
 
 
-def _fault(own: Credentials) -> str | None:
-    """Why a client with the same CA refuses this certificate of a node, whatever the node's host; None if it
-    does not. A handshake in memory tells."""
+def _can_be_read_again(files: Tls) -> bool:
+    """A pipe cannot."""
+    return all(os.path.isfile(one) for one in (files.ca, files.cert, files.key) if one is not None)
+
+
+def _fault(own: Credentials) -> tuple[int, str]:
+    """Which ends with the same CA refuse this certificate of a node, whatever the node's host, and why. A
+    handshake in memory tells, in which both ends show it."""
     own.dialling.check_hostname = False
-    own.accepting.verify_mode = ssl.CERT_NONE
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = own.dialling.wrap_bio(to_client, to_server)
     server = own.accepting.wrap_bio(to_server, to_client, server_side=True)
-    for end in (client, server, client):
+    for step, end in enumerate([client, server, client, server]):
         try:
             end.do_handshake()
         except ssl.SSLWantReadError:
             pass  # The other end goes on.
         except ssl.SSLError as error:
-            return explain(error, "", has_ca=own.files.ca is not None)
-    return None
+            if step < 3:  # Only the last step checks the certificate of the end that dials.
+                return _ALL_REFUSE, explain(error, "", has_ca=own.files.ca is not None)
+            return _NODES_REFUSE, (
+                "its certificate is not valid for client authentication, so other nodes refuse it; create "
+                "one whose extended key usage lists both server and client authentication"
+            )
+    return _WORKS, ""
+
+
+def usage_warning(files: Tls) -> str | None:
+    """The warning for a certificate that clients accept and other nodes refuse; None for any other."""
+    if not _can_be_read_again(files):
+        return None
+    try:
+        grade, fault = _fault(Credentials(files))
+    except CertificateError:
+        return None  # The files have changed since they were loaded. Credentials.refresh reports that.
+    return f"{_path(files)}: {fault}" if grade == _NODES_REFUSE else None
 
 
 def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
