@@ -45,6 +45,10 @@ def type_of(body: bytes) -> bytes:
     return TYPE if body[:1] in (b"{", b"") else b"text/plain; charset=utf-8"
 
 
+def _parser() -> h11.Connection:
+    return h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+
+
 class PlainHttp:
     """One connection of HTTP/1, without input or output. It is a
     :class:`~quorate.shards.frontends.grpc.link.Carrier`.
@@ -52,7 +56,9 @@ class PlainHttp:
 
     def __init__(self, has_sockets: bool = True) -> None:
         self._has_sockets: Final = has_sockets
-        self._http: Final = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+        self._http = _parser()
+        self._is_before_request = True
+        """Whether the parser has got nothing of the next request yet."""
         self._socket: WebSocket | None = None
         self._in: Final = bytearray()
         self._out: Final[deque[bytes]] = deque()
@@ -141,10 +147,17 @@ class PlainHttp:
             if call.is_over:
                 self._end_cycle()
         elif self._in:
-            self._http.receive_data(self._next_piece())
+            self._feed(self._next_piece())
         else:
             return False
         return True
+
+    def _feed(self, piece: bytes) -> None:
+        if self._is_before_request:  # h11 refuses empty lines here, against RFC 9112, section 2.2.
+            piece = piece.lstrip(b"\r\n")
+        if piece:
+            self._is_before_request = False
+            self._http.receive_data(piece)
 
     def _next_piece(self) -> bytes:
         piece = bytes(self._in[:_FED_BYTES])
@@ -219,8 +232,9 @@ class PlainHttp:
         self.call = None
         self.is_open = self._http.our_state is h11.DONE and self._http.their_state is h11.DONE
         if self.is_open:
-            self._http.start_next_cycle()
-            self.has_work = bool(self._in or self._http.trailing_data[0])
+            self._in[:0] = self._http.trailing_data[0]  # It may begin with an empty line.
+            self._http, self._is_before_request = _parser(), True
+            self.has_work = bool(self._in)
 
     # --- What goes out --------------------------------------------------------------------------------------
 

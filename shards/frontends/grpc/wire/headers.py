@@ -303,6 +303,8 @@ def reply_fields(status: int, kind: bytes) -> list[Field]:
     fields: list[Field] = [(b"content-type", kind)]
     if status == 401:  # RFC 6750, 3
         fields.append((b"www-authenticate", b"Bearer"))
+    elif status == 405:  # RFC 9110, 15.5.6
+        fields.append((b"allow", b"GET, POST"))
     return fields
 
 

@@ -74,3 +74,26 @@ def test_a_request_with_two_lengths_is_refused_and_its_connection_ends() -> None
     http.receive(head + b"0\r\n\r\n")
     assert not http.advance()
     assert not http.is_open
+
+
+@pytest.mark.parametrize("size", [1, 3, 1000])
+@pytest.mark.parametrize("empty", [b"\r\n", b"\n", b"\r\n\r\n"])
+def test_empty_lines_before_a_request_are_ignored_and_those_in_a_body_kept(empty: bytes, size: int) -> None:
+    data = (empty + b"POST /a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\n\r\na") * 3
+    http, bodies = PlainHttp(), b""
+    for at in range(0, len(data), size):
+        http.receive(data[at : at + size])
+        while events := http.advance():
+            for call, piece, is_end in events:
+                bodies += piece
+                if is_end:
+                    http.begin_reply(call, 200, b"text/plain", 0)
+                    http.end(call)
+    assert (bodies, http.take().count(b"HTTP/1.1 200"), http.is_open) == (b"\r\na" * 3, 3, True)
+
+
+def test_a_405_names_the_allowed_methods() -> None:
+    http = asked(b"/")
+    http.begin_reply(http.call, 405, b"text/plain", 0)
+    assert b"allow: GET, POST\r\n" in http.take()
+    assert ("allow", "GET, POST") in hpack.Decoder().decode(Encoder().plain(405, b"text/plain", 0))
