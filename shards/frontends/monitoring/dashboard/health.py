@@ -6,6 +6,7 @@ It includes what each node says at ``/readyz``.
 
 from __future__ import annotations
 
+import re
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -34,6 +35,9 @@ SLOW_MS_MIN: Final = 250
 SLOW_SECONDS_MIN: Final = 3
 """In how many of those seconds calls were slow. A single pause is no trouble."""
 CUT: Final = "are both up but cannot reach each other."
+_ABOUT_TLS: Final = re.compile(r" certificate\b| accepts TLS only| does not (use|speak) TLS")
+"""Finds the reasons for a missing link in which the other node has answered, so it runs and is reachable."""
+_FIX_TLS: Final = "Correct the certificates or the TLS settings"
 _FULL: Final = "The node rejects new data until space is freed; reads still work."
 _PAUSED: Final = "The node has paused until space is freed; even reads wait for it."
 _BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
@@ -335,10 +339,12 @@ def _about_links(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     }
     missed = [(name, node["name"]) for node in nodes for name in node["missed_by"]]
     found: dict[frozenset[str], Reason] = {}
-    for one, other in (*causes, *missed):
+    refused = [pair for pair, cause in causes.items() if _ABOUT_TLS.search(cause)]
+    for one, other in (*refused, *causes, *missed):
         # A node that has taken a lost node's name has dialled that name while it replayed the log.
         if one != other and {one, other} <= running:
-            advice = "Repair the network between them, and stop no node until then."
+            remedy = _FIX_TLS if (one, other) in refused else "Repair the network between them"
+            advice = f"{remedy}, and stop no node until then."
             found.setdefault(
                 frozenset(map(host_of_node, (one, other))),
                 Reason(  # Both may tell.
@@ -403,6 +409,8 @@ def _about_away(
             if copies.is_stuck
             else f"{effect} Restart {it}. If {its} data is lost for good, or is an older copy: {commands}."
         )
+        if all(_ABOUT_TLS.search(why_unreachable.get(name, "")) for name in named):
+            advice = f"{_FIX_TLS}." if copies.is_stuck else f"{effect} {_FIX_TLS}."
         found.append(
             Reason(
                 "warning",

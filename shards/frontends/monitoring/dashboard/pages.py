@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from quorate.primitives.errors import OutcomeUnknown, QuorateError
+from quorate.primitives.errors import OutcomeUnknown, ProtocolError, QuorateError, TooLarge
 from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
@@ -188,7 +188,7 @@ async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
     with trio.move_on_after(QUESTION_S) as limit:
         try:
             return _json(await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline))
-        except WrongQuestion as error:
+        except (WrongQuestion, TooLarge, ProtocolError) as error:  # The last is a node's "bad request".
             return _json({"error": str(error)}, 400)
         except QuorateError as error:
             return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)

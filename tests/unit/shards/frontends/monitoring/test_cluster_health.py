@@ -11,6 +11,9 @@ from quorate.ops.cli.exits import UNAVAILABLE, Failure
 from quorate.ops.commands.cluster.condition import Condition, title
 from quorate.ops.commands.cluster.status import check_leaders, check_replicas
 from quorate.primitives.errors import Unavailable
+from quorate.router.links.tlslink import NEEDS_TLS
+from quorate.router.tls import CLOSED_EARLY, IS_PLAIN
+from quorate.router.tls.certificates import _ALERTS, REVOKED
 from quorate.shards.frontends.monitoring.dashboard.health import Reason, reasons
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.observer import Observed
@@ -305,6 +308,17 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
     text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
     text += " Repair the network between them, and stop no node until then."
     assert shown(reasons("n1", nodes)) == [("warning", text)]
+
+
+@pytest.mark.parametrize("why", [REVOKED, IS_PLAIN, NEEDS_TLS, *_ALERTS.values(), CLOSED_EARLY])
+def test_a_node_that_refuses_tls_needs_neither_a_repaired_network_nor_a_replacement(why: str) -> None:
+    other = {**NODE, "name": "n2", "unreachable": {"n1": f"cannot reach n1: {why}"}}
+    cut = [{**NODE, "unreachable": {"n2": "no answer"}}, other]
+    away = [{**NODE, "unreachable": {"n2": f"cannot reach n2: {why}"}}, {**NODE, "name": "n2", "up": False}]
+    for nodes in (cut, away):
+        [(_, text)] = shown(reasons("n1", nodes))
+        assert ("Correct the certificates" in text) == (why != CLOSED_EARLY)
+        assert ("Repair the network" in text or "member replace" in text) == (why == CLOSED_EARLY)
 
 
 def test_warnings_of_a_node_are_passed_on() -> None:

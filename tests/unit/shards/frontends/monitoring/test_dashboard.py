@@ -140,6 +140,10 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
             ("move-leader", []),
             ("move-slots", {"first": 5, "last": 4, "group": 1}),
             ("end-session", {"id": "xyz"}),
+            ("move-leader", {"group": 999, "node": 1}),
+            ("move-slots", {"first": 4, "last": 5, "group": 999}),
+            ("group?group=999", None),
+            (f"primitive?name={'n' * 2000}", None),
         ):
             status, _, text = await page.ask(f"/api/{what}", arguments)
             assert (status, bool(json.loads(text)["error"])) == (400, True), (what, arguments)
