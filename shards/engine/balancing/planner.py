@@ -170,9 +170,11 @@ class _Planner:
         self._wanted: Final = replicas_wanted(state)
         active = {use.host for use in self._nodes.values() if use.state == NodeState.ACTIVE}
         lost = {use.host for use in self._nodes.values() if use.state == NodeState.LOST}
+        named = {use.takes_over for use in self._nodes.values() if use.state == NodeState.ACTIVE}
+        replaced = {use.host for use in self._nodes.values() if use.id in named}
         self._active: Final = len(active)
-        self._lost: Final = len(lost - active)
-        """Both count hosts."""
+        self._lost: Final = len(lost - active - replaced)
+        """Both count hosts. A lost one counts as long as no successor counts in its place."""
         self._count()
         self._candidates: Final = Candidates(list(self._nodes.values()), limits)
         self._central: Final = self._find_central()

@@ -153,6 +153,17 @@ def test_a_lost_node_is_replaced_by_the_one_that_takes_over() -> None:
     } >= before
 
 
+@pytest.mark.parametrize("replicas", [3, 5])
+@pytest.mark.parametrize("nodes", [3, 4, 5, 6])
+def test_a_lost_node_leaves_though_its_successor_got_replicas_before_it_was_named(nodes, replicas) -> None:
+    state = founded(nodes, 4, min(nodes, replicas))._replace(settings={"replicas": replicas})
+    state, _ = settled(joined(settled(state)[0], 1))
+    state = become(become(state, 3, state=NodeState.LOST), nodes + 1, takes_over=NodeId(3))
+    state, _ = settled(state, Observations({NodeId(3): 10.0}, None, {}))
+    assert set(state.members) == set(range(1, nodes + 2)) - {3}
+    assert set(map(len, (state.placements[GroupId(at)] for at in range(1, 5)))) == {min(nodes, replicas)}
+
+
 def test_a_lost_node_keeps_its_place_until_another_joins() -> None:
     away = Observations({NodeId(3): 10.0}, None, {})
     state = become(founded(3, 8), 3, state=NodeState.LOST)
