@@ -178,10 +178,11 @@ class Timetable:
     ) -> None:
         """Adds or replaces an entry. It takes the place of an entry of that name in ``beat_schedule``.
 
-        Give either ``every``, in seconds, or ``cron``, five fields as in a crontab file, where Sunday is only
-        0 or ``sun``. ``timezone`` is that of ``cron``, by default the app's. ``options`` are those of
-        ``apply_async``. A replaced entry keeps its last run. Raises ValueError for an invalid field, and
-        TypeError for what a map cannot store.
+        Give either ``every``, in seconds, or ``cron``: minute, hour, day, month and weekday, as Celery's
+        ``crontab`` reads them. Unlike in a crontab file, Sunday is only 0 or ``sun``, and day and weekday
+        must both match: ``0 4 1-7 * mon`` is the first Monday. ``timezone`` is that of ``cron``, by default
+        the app's. ``options`` are those of ``apply_async``. A replaced entry keeps its last run. Raises
+        ValueError for an invalid field, and TypeError for what a map cannot store.
         """
         check_name(name)
         if isinstance(args, str | bytes):
