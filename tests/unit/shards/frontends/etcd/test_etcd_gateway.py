@@ -45,7 +45,7 @@ async def serving(folder: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 async def test_calls_that_begin_together_share_a_client_until_nobody_uses_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-        monkeypatch.setattr(gateway_module, "LATE_S", 0.05)
+    monkeypatch.setattr(gateway_module, "LATE_S", 0.05)
     async with serving(tmp_path, monkeypatch) as gateway:
         first = await gateway._open(CALLER)
         assert await gateway._open(CALLER) is first
