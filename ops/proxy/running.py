@@ -38,6 +38,7 @@ from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.logs import log
+from quorate.shards.runtime.process.garbage import collect_garbage
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 
 CONNECTIONS_MAX: Final = 2000
@@ -135,6 +136,7 @@ async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool)
     with received(signal.SIGTERM, signal.SIGHUP, *([] if is_child else [signal.SIGINT])) as signals:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_follow_signals, signals, stop, nursery.cancel_scope)
+            nursery.start_soon(collect_garbage)
             if is_child:
                 nursery.start_soon(end_of_input, stop.set)
             await nursery.start(service.run)

@@ -54,6 +54,7 @@ from quorate.shards.runtime.process.config import (
     reason_to_stop,
 )
 from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.garbage import collect_garbage
 from quorate.shards.runtime.process.listeners import Endpoint, Listeners, check_ports, endpoints_of, listening
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit, short_pauses
 
@@ -179,6 +180,8 @@ async def _serve(
         nursery.start_soon(parts.driver.run, syncer)
         for what, job in jobs_of(parts, [gateway.quota_use for gateway in servers.gateways]):
             nursery.start_soon(keep_running, what, job)
+        if config.owns_process:
+            nursery.start_soon(collect_garbage)
         running = RunningNode(
             address=parts.address,
             ready=parts.ready,

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final
 
 GC_THRESHOLDS: Final = (50_000, 50, 50)
-"""They make collections rare, at the cost of memory."""
+"""They make collections rare. A process with them also needs ``collect_garbage``."""
 SWITCH_INTERVAL_S: Final = 0.0005
 """How long the sync thread may wait for the interpreter. The default of 5 ms would show in the slowest
 writes."""

@@ -53,7 +53,6 @@ async def test_calls_that_begin_together_share_a_client_until_nobody_uses_it(
             impatient.setattr(gateway_module, "IDLE_S", 0.0)
             while CALLER in gateway._sessions:  # noqa: ASYNC110  # There is no event for it.
                 await trio.sleep(0.01)
-
         assert await gateway._open(CALLER) is not first
 
 

@@ -1,0 +1,42 @@
+"""A server frees the reference cycles that have outlived a collection."""
+
+from __future__ import annotations
+
+import gc
+import sys
+import weakref
+
+import pytest
+import trio
+
+from quorate.shards.runtime.process.garbage import CHECK_S, GROWTH, LARGE_BLOCKS, collect_garbage, is_due
+from quorate.shards.runtime.process.tuning import short_pauses
+
+
+class Cycle:
+    def __init__(self, blocks: int) -> None:
+        self.itself, self.payload = self, [object() for _ in range(blocks)]
+
+
+async def test_an_old_cycle_is_freed_once_memory_has_grown(autojump_clock) -> None:
+    with short_pauses():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(collect_garbage)
+            await trio.sleep(CHECK_S / 2)
+            blocks = sys.getallocatedblocks()
+            cycle = Cycle(blocks // 4 if blocks < LARGE_BLOCKS / 2 else 2 * blocks)
+            gc.collect(1)
+            found = weakref.ref(cycle)
+            del cycle
+            assert found() is not None
+            await trio.sleep(CHECK_S)
+            assert found() is None
+            nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("kept", "growth", "expected"),
+    [(400_000, 1.01, False), (400_000, GROWTH, True), (LARGE_BLOCKS, 1.5, False), (LARGE_BLOCKS, 2, True)],
+)
+def test_a_large_process_collects_only_when_it_has_doubled(kept, growth, expected) -> None:
+    assert is_due(round(kept * growth), kept) is expected
