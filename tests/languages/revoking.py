@@ -1,6 +1,7 @@
 """A node with TLS, for clients whose CA file has a list of revoked certificates."""
 
 import shutil
+import ssl
 from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import parse_qsl
@@ -11,7 +12,9 @@ from cryptography.hazmat.primitives import serialization as form
 from quorate.ops.nodes.issuing import create_client, revoke
 from quorate.ops.nodes.new_tokens import new_token
 from tests.helpers.devprocess import Dev, free_port
+from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.revocations import respelled_list
+from tests.helpers.waiting import wait_until
 
 REVOKED = "the node's certificate was revoked"
 REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER format")
@@ -47,3 +50,23 @@ def revoking(folder):
         options = f"cert={files['cert']}&key={folder}/sec1&token_file={folder}/token&ca={folder}"
         url = f"quorates+grpc://127.0.0.1:{port}?{options}"
         yield [f"{url}/{name}" for name in ("earlier", "ca.crt", "forged", "respelled", "mixed")]
+
+
+@contextmanager
+def below_intermediates(folder):
+    """Yields two URLs for a node below two intermediate CAs, which it does not show. The first has a list of
+    another CA with the lower one's name, which has the node's number. The second revokes the upper one."""
+    root, port = Signed("root"), free_port(1)
+    upper = Signed("upper", root, serial=2)
+    lower, previous = Signed("lower", upper, serial=3), Signed("lower", upper, serial=4)
+    node = Signed("n1", lower, (SERVER, CLIENT))
+    node.chain = node.pem
+    (folder / "spared").write_bytes(previous.pem + lower.pem + previous.revoking(node))
+    (folder / "revoked").write_bytes(root.pem + upper.pem + lower.pem + root.revoking(upper))
+    with Dev("--tls", "--grpc", str(port), groups=1) as dev:
+        files = dict(parse_qsl(dev.wait_for(r"ready: .*\?(\S+)")[1]))
+        ca = Path(files["ca"])
+        node.save(ca.with_name("n1"), ca.read_bytes() + lower.pem).ca.replace(ca)
+        wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", port)) == node.pem.decode())
+        url = f"quorates+grpc://127.0.0.1:{port}?cert={files['cert']}&key={files['key']}&ca={folder}"
+        yield f"{url}/spared", f"{url}/revoked"

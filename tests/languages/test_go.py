@@ -11,7 +11,7 @@ import pytest
 import quorate.testing
 from tests.helpers.devprocess import environment
 from tests.languages.api import SECRET, proxy
-from tests.languages.revoking import REASONS, revoking
+from tests.languages.revoking import REASONS, REVOKED, below_intermediates, revoking
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "router" / "languages" / "go"
@@ -60,3 +60,12 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(tmp_path, capfd):
             with pytest.raises(subprocess.CalledProcessError):
                 go_test(url, "-vet=off", "-run=WaitingTakes")
             assert reason in capfd.readouterr().out
+
+
+@pytest.mark.long("languages")
+def test_a_list_reaches_all_below_its_ca_and_nothing_else(tmp_path, capfd):
+    with below_intermediates(tmp_path) as (spared, revoked):
+        go_test(spared, "-vet=off", "-run=WaitingTakes")
+        with pytest.raises(subprocess.CalledProcessError):
+            go_test(revoked, "-vet=off", "-run=WaitingTakes")
+        assert REVOKED in capfd.readouterr().out

@@ -16,7 +16,7 @@ from quorate.router.languages.schema import camel, load
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.jvm import java, maven, needs_java
-from tests.languages.revoking import REASONS, revoking
+from tests.languages.revoking import REASONS, REVOKED, below_intermediates, revoking
 
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
@@ -134,3 +134,12 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(start, tmp_path, capf
             with start("connects", url=url, code=int(bool(reason))) as process:
                 process.wait()
             assert reason in capfd.readouterr().err
+
+
+@long
+def test_a_list_reaches_all_below_its_ca_and_nothing_else(start, tmp_path, capfd):
+    with below_intermediates(tmp_path) as urls:
+        for code, url in enumerate(urls):
+            with start("connects", url=url, code=code) as process:
+                process.wait()
+        assert REVOKED in capfd.readouterr().err

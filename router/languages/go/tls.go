@@ -78,6 +78,13 @@ func trust(config *tls.Config, file string) error {
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		shown := slices.Concat(state.VerifiedChains...)
+		for at := 0; at < len(shown); at++ { // A chain ends at any CA in the file, also below a revoked one.
+			for _, ca := range cas {
+				if !slices.ContainsFunc(shown, ca.Equal) && hasIssued(ca, shown[at]) {
+					shown = append(shown, ca)
+				}
+			}
+		}
 		for _, list := range lists {
 			if err := checkList(list, shown, slices.Concat(cas, shown), file); err != nil {
 				return err
@@ -90,7 +97,7 @@ func trust(config *tls.Config, file string) error {
 
 // checkList refuses a list that its CA has not signed, since a revoked certificate may be missing from it.
 func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file string) error {
-	isSigned := slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
+	signer := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
 		return isSameName(ca.Subject, list.Issuer) &&
 			ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
 	})
@@ -98,14 +105,21 @@ func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file s
 		isOne := func(it x509.RevocationListEntry) bool { return it.SerialNumber.Cmp(one.SerialNumber) == 0 }
 		if !isSameName(one.Issuer, list.Issuer) {
 			continue
-		} else if !isSigned {
+		} else if signer < 0 {
 			return fmt.Errorf("%s has a list of revoked certificates that its CA has not signed; copy it anew",
 				file)
-		} else if slices.ContainsFunc(list.RevokedCertificateEntries, isOne) {
+		} else if slices.ContainsFunc(list.RevokedCertificateEntries, isOne) &&
+			hasIssued(cas[signer], one) && !hasIssued(one, one) {
 			return errors.New("the node's certificate was revoked")
 		}
 	}
 	return nil
+}
+
+// hasIssued checks the signature, since a CA and its successor may have the same name.
+func hasIssued(ca, one *x509.Certificate) bool {
+	return isSameName(ca.Subject, one.Issuer) &&
+		ca.CheckSignature(one.SignatureAlgorithm, one.RawTBSCertificate, one.Signature) == nil
 }
 
 // isSameName ignores the type of a text and its letter case, by RFC 5280, section 7.1.

@@ -124,18 +124,47 @@ final class Tls extends PKIXCertPathChecker {
     @Override
     public void check(Certificate shown, Collection<String> extensions) throws CertPathValidatorException {
         var certificate = (X509Certificate) shown;
+        if (above == null) checkAbove(certificate, new ArrayList<>(cas));
+        checkLists(certificate);
+        above = certificate;
+    }
+
+    /** A chain begins at any CA in the file. Java checks neither that one nor those above it. */
+    private void checkAbove(X509Certificate lower, List<X509Certificate> left)
+            throws CertPathValidatorException {
+        for (var ca : List.copyOf(left)) {
+            if (hasIssued(ca, lower) && !hasIssued(ca, ca) && left.remove(ca)) {
+                checkLists(ca);
+                checkAbove(ca, left);
+            }
+        }
+    }
+
+    private void checkLists(X509Certificate certificate) throws CertPathValidatorException {
         for (var list : lists) {
             if (!list.getIssuerX500Principal().equals(certificate.getIssuerX500Principal())) continue;
             // A revoked certificate may be missing from a list that someone else has made.
-            if (Stream.concat(cas.stream(), Stream.ofNullable(above)).noneMatch(ca -> hasSigned(ca, list))) {
+            var signer = Stream.concat(cas.stream(), Stream.ofNullable(above))
+                .filter(ca -> hasSigned(ca, list)).findFirst();
+            if (signer.isEmpty()) {
                 throw new CertPathValidatorException(
                     "ca has a list of revoked certificates that its CA has not signed; copy it anew");
             }
-            if (list.isRevoked(shown)) {
+            if (list.isRevoked(certificate) && hasIssued(signer.get(), certificate)) {
                 throw new CertPathValidatorException("the node's certificate was revoked");
             }
         }
-        above = certificate;
+    }
+
+    /** Checks the signature, since a CA and its successor may have the same name. */
+    private static boolean hasIssued(X509Certificate ca, X509Certificate certificate) {
+        if (!ca.getSubjectX500Principal().equals(certificate.getIssuerX500Principal())) return false;
+        try {
+            certificate.verify(ca.getPublicKey());
+            return true;
+        } catch (GeneralSecurityException otherKey) {
+            return false;
+        }
     }
 
     private static boolean hasSigned(X509Certificate ca, X509CRL list) {
