@@ -6,6 +6,10 @@ A node that misses a peer asks the others what they see. It learns two things:
   leaders of groups must reach each other, and every node must hear the leader of group 0.
 - Whether it has missed a change of users, roles or tokens. It may still commit writes, so it would go on
   serving a revoked token. The gate then sends all callers to other nodes until this node has caught up.
+
+A node may also miss such a change while all its links are up, for example if its disk is full or hangs. So
+whatever the cause, it asks too if its replica of group 0 cannot catch up with the leader. As long as the
+peers know the same users, it goes on serving.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.surroundings import Clock
-from quorate.shards.replica.system.access import digest_of
+from quorate.shards.replica.system.access import Access, digest_of
 from quorate.shards.replica.system.state import ClusterState, NodeState
 
 LOOK_S: Final = 1.0
@@ -61,17 +65,34 @@ class CutLinks:
         """By peer: how often in a row it has reached more nodes than this one."""
         self._missed = 0
         """The version of group 0 that has the change of users which this node has missed."""
+        self._digest: tuple[Access | None, bytes] = None, b""
 
     async def run(self) -> NoReturn:
         """Runs until cancelled."""
         engine = self._engine
         while True:
             await trio.sleep(LOOK_S)
+            is_cut = self._misses_a_peer()
+            lags = not is_cut and self._may_lag() and not await self._catch_up()
             peers = list(engine.forwarding.connected_peers)
-            views = await self._ask(peers) if peers and self._misses_a_peer() else {}
+            views = await self._ask(peers) if peers and (is_cut or lags) else {}
             if engine.cluster is not None:
                 self._choose_heirs(engine.cluster, views)
-                self._check_access(engine.cluster, views)
+            await self._check_access(views, lags=lags)
+
+    def _may_lag(self) -> bool:
+        """False if the leader of group 0 has said that this node has its whole log, and all is applied. So an
+        idle cluster asks nothing."""
+        engine, peers = self._engine, self._engine.forwarding.connected_peers
+        if engine.cluster is None or not peers:
+            return False
+        return not engine.groups[SYSTEM_GROUP].may_quiesce({engine.node, *peers})
+
+    async def _catch_up(self) -> bool:
+        """Whether this node applies in time all that group 0 has committed so far."""
+        with trio.move_on_after(LOOK_S):
+            return await self._gate.catch_up()
+        return False
 
     def _reached(self, state: ClusterState, connected: Sequence[int]) -> set[int]:
         members = state.members
@@ -93,12 +114,15 @@ class CutLinks:
                 views[peer] = await client.admin("view", peer, self._engine.node, is_cut)
 
         self._turn = (self._turn + ASKED_MAX) % len(peers)
+        in_turn = [*peers[self._turn :], *peers[: self._turn]]
+        leader = self._engine.groups[SYSTEM_GROUP].leader_node
+        in_turn.sort(key=lambda peer: peer != leader)  # The others may lag as well.
         attached = attach(
             [self._address], self._dial, name="links", clock=self._clock.monotonic_ms, random=self._random
         )
         with trio.move_on_after(LOOK_S * self._engine.timing.patience):
             async with attached as client, trio.open_nursery() as nursery:
-                for peer in [*peers[self._turn :], *peers[: self._turn]][:ASKED_MAX]:
+                for peer in in_turn[:ASKED_MAX]:
                     nursery.start_soon(ask, peer)
         return views
 
@@ -115,16 +139,37 @@ class CutLinks:
             log.warning("other nodes reach a peer that this one cannot: it hands its leaderships to them")
         engine.leaderships.heirs = heirs
 
-    def _check_access(self, state: ClusterState, views: Views) -> None:
-        engine, version = self._engine, state.shard_map.version
-        system = engine.groups[SYSTEM_GROUP]
-        if version >= self._missed:
-            self._gate.set_behind(None)
-        if system.leads or system.leader_node in engine.forwarding.connected_peers:
-            return  # Whatever it lacks is on its way.
+    async def _check_access(self, views: Views, *, lags: bool) -> None:
+        """``lags``: this node has just failed to catch up."""
         newest = max(views.values(), key=lambda view: view["version"], default=None)
-        is_news = newest is not None and newest["version"] > max(self._missed, version)
-        if newest is not None and is_news and newest["access"] != digest_of(state.access):
-            self._missed = newest["version"]
-            self._gate.set_behind(newest["is_on"])
-            log.warning("this node has missed a change of users, since it cannot reach group 0's leader")
+        if newest is None or not self._lacks_users_of(newest):
+            # A later change may have undone the one that this node has missed.
+            known = max(self._version, 0 if newest is None else newest["version"])
+            if known >= self._missed:
+                self._missed = 0
+                self._gate.set_behind(None)
+        elif newest["version"] > self._missed:
+            if not lags:
+                await self._catch_up()  # The change may be on its way.
+            if self._lacks_users_of(newest):
+                if not self._missed:
+                    log.warning(
+                        "this node has missed a change of users, so it sends users to other nodes; check its "
+                        "disk, and its link to the leader of group 0"
+                    )
+                self._missed = newest["version"]
+                self._gate.set_behind(newest["is_on"])
+
+    @property
+    def _version(self) -> int:
+        shard_map = self._engine.shard_map
+        return 0 if shard_map is None else shard_map.version
+
+    def _lacks_users_of(self, view: Mapping[str, Any]) -> bool:
+        """Whether a peer has a later version of group 0, with other users, roles or tokens."""
+        if view["version"] <= self._version:
+            return False
+        access = self._gate.access()
+        if self._digest[0] is not access:
+            self._digest = access, digest_of(access)
+        return bool(view["access"] != self._digest[1])

@@ -1,7 +1,8 @@
-"""A link between two nodes is cut, while both still reach a third."""
+"""A link between two nodes is cut, while both still reach a third; or a node lags with all links up."""
 
 import math
-from contextlib import ExitStack
+import threading
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -10,6 +11,8 @@ from quorate.blocking import Replica, connect
 from quorate.ops.cli import app
 from quorate.shards.node import cut_links
 from quorate.shards.runtime.peers.mux import Mux
+from quorate.shards.storage.store.rocks import RocksStore
+from quorate.shards.storage.store.space import DiskSpace
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -122,3 +125,134 @@ def test_a_node_that_has_missed_a_revocation_serves_nobody_until_it_has_caught_u
         wait_until(lambda: "no news" in thief.failures.get(n2, ""))
         cut.clear()
         wait_until(lambda: "not valid" in thief.failures.get(n2, ""))
+
+
+@pytest.fixture(params=["almost full", "full", "stalls"])
+def bad_disk(request, monkeypatch):
+    """In this block n3's disk takes no entries, has no room at all, or refuses writes though it has
+    space. With ``hangs`` it finishes no sync."""
+    is_well, shortages = threading.Event(), []
+    look, check, has_room, sync = DiskSpace._look, DiskSpace.check, DiskSpace.has_room, RocksStore.sync
+    is_well.set()
+
+    def look_at_little(space):
+        if is_well.is_set() or "n3" not in space._directory.parts:
+            return look(space)
+        space.free = space.reserve // 7 if request.param == "almost full" else 0
+        return space.free
+
+    def check_and_note(space, previous):
+        if previous:
+            shortages.append(previous)
+        return check(space, previous)
+
+    def has_room_if_well(space, size=0):
+        return (is_well.is_set() or "n3" not in space._directory.parts) and has_room(space, size)
+
+    def sync_later(store):
+        if "n3" in store.space._directory.parts:
+            is_well.wait()
+        sync(store)
+
+    @contextmanager
+    def failing():
+        is_well.clear()
+        try:
+            if "full" in request.param:
+                wait_until(lambda: shortages)
+            yield
+        finally:
+            is_well.set()
+
+    if request.param == "hangs":
+        monkeypatch.setattr(RocksStore, "sync", sync_later)
+    elif request.param == "stalls":
+        monkeypatch.setattr(DiskSpace, "has_room", has_room_if_well)
+    else:
+        monkeypatch.setattr(DiskSpace, "_look", look_at_little)
+        monkeypatch.setattr(DiskSpace, "check", check_and_note)
+    return failing
+
+
+def is_denied(client):
+    try:
+        client.map("m").get("before", timeout=GUARD_S)
+    except quorate.PermissionDenied:
+        return True
+    return False
+
+
+def has_no_news(url, token):
+    """Asks with a new client, which knows no other node. Waits until the node greets or refuses it."""
+    with connect(url, token=token) as client:
+        seen = []
+
+        def has_answered():
+            seen[:] = client.failures.values()
+            return not seen or "no news" in seen[0]
+
+        wait_until(has_answered, state=lambda: seen)
+        return bool(seen)
+
+
+def read_at(url, token):
+    with connect(url, token=token) as client:
+        return client.map("m").get("before", timeout=GUARD_S)
+
+
+@pytest.mark.parametrize(
+    ("bad_disk", "change"),
+    [
+        *(("almost full", change) for change in ("token", "right", "access on")),
+        *((fault, "token") for fault in ("full", "stalls", "hangs")),
+    ],
+    indirect=["bad_disk"],
+)
+def test_a_node_with_a_bad_disk_serves_no_withdrawn_access(bad_disk, urls, tmp_path, change):
+    root, bob = tmp_path / "root", tmp_path / "bob"
+    run(urls[0], "role", "set", "app", "write")
+    for user, role, file in (("root", "admin", root), ("bob", "app", bob)):
+        run(urls[0], "user", "set", user, role)
+        run(urls[0], "token", "create", user, "--file", file)
+    if change != "access on":
+        run(urls[0], "access", "on", "--token-file", root)
+    withdrawal = {
+        "token": ("token", "revoke", bob.read_text().split("_")[1]),
+        "right": ("role", "set", "app", "none"),
+        "access on": ("access", "on"),
+    }[change]
+    with connect(urls[2], token=None if change == "access on" else bob, session_timeout=GUARD_S) as client:
+        client.map("m").put("before", 1, timeout=GUARD_S)
+        with bad_disk():
+            run(urls[0], *withdrawal, "--token-file", root)
+            wait_until(lambda: is_denied(client))
+    assert read_at(urls[2], root) == 1
+
+
+def test_a_node_with_a_bad_disk_serves_reads_while_its_users_are_current(
+    bad_disk, urls, tmp_path, monkeypatch
+):
+    root, spare = tmp_path / "root", tmp_path / "spare"
+    run(urls[0], "user", "set", "root", "admin")
+    run(urls[0], "token", "create", "root", "--file", root)
+    run(urls[0], "access", "on", "--token-file", root)
+    lagging, check = [], cut_links.CutLinks._check_access
+
+    async def check_and_note(links, views, *, lags):
+        await check(links, views, lags=lags)
+        if lags and views and links._engine.node == 3:
+            lagging.append(links._missed)
+
+    monkeypatch.setattr(cut_links.CutLinks, "_check_access", check_and_note)
+    with connect(urls[2], token=root, session_timeout=GUARD_S) as client:
+        client.map("m").put("before", 1, timeout=GUARD_S)
+        with bad_disk():
+            run(urls[0], "quota", "set", "shop", "--keys", "5", "--token-file", root)
+            wait_until(lambda: lagging)
+            assert lagging[0] == 0
+            assert read_at(urls[2], root) == 1
+            run(urls[0], "token", "create", "root", "--file", spare, "--token-file", root)
+            wait_until(lambda: has_no_news(urls[2], root))
+            run(urls[0], "token", "revoke", spare.read_text().split("_")[1], "--token-file", root)
+            wait_until(lambda: lagging[-1] == 0)
+            assert read_at(urls[2], root) == 1

@@ -110,7 +110,7 @@ class Gate:
     async def decide(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
         """Like :meth:`look`, but waits for news of the cluster and for the check of an older token."""
         if self._must_ask(shown, token, needs_news):
-            if self._news is None or await self._news.catch_up():
+            if await self.catch_up():
                 if len(self._missing) >= MISSING_MAX:
                     self._missing.clear()
                 self._missing.add(split_token(token)[0])
@@ -226,6 +226,10 @@ class Gate:
             self.release(scope)
         if scope.cancelled_caught:
             raise Denied(denials[0])
+
+    async def catch_up(self) -> bool:
+        """Waits until the node knows the present users. False if it cannot know."""
+        return self._news is None or await self._news.catch_up()
 
     def set_behind(self, is_on: bool | None) -> None:
         """A peer knows newer users, roles or tokens, with access control on or off. None: no longer."""
