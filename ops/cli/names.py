@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Final
 
+from quorate.ops.cli.access_lists import ListName, access_rows
 from quorate.router.client.client import Client
 from quorate.shards.frontends.monitoring.sessions import merged, registrations
 
-_LISTED: Final = {
-    "user": ("access", "users", "name"),
-    "role": ("access", "roles", "role"),
-    "token": ("access", "tokens", "id"),
-    "namespace": ("quotas", "quotas", "namespace"),
+_LISTED: Final[dict[str, tuple[ListName, str]]] = {
+    "user": ("users", "name"),
+    "role": ("roles", "role"),
+    "token": ("tokens", "id"),
 }
-"""For each kind, an administrator's operation, the list in its answer, and the names' field there."""
+"""For each kind of access control, its list and the names' field there."""
 
 
 async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
@@ -27,14 +27,16 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
         for session in merged([one async for one in registrations(client, client.admin)]):
             yield session["id"]
     elif kind in _LISTED:
-        operation, listed, field = _LISTED[kind]
-        known = dict.fromkeys(str(one[field]) for one in (await client.admin(operation))[listed])
+        listed, field = _LISTED[kind]
+        for name in dict.fromkeys(str(one[field]) for one in await access_rows(client.admin, listed)):
+            yield name
+    elif kind == "namespace":  # Those with a quota come first, since older nodes list no others.
+        known = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
         for name in known:
             yield name
-        if kind == "namespace":  # Those with a quota came first, since older nodes list no others.
-            async for space in client.namespaces():
-                if space.name not in known:
-                    yield space.name
+        async for space in client.namespaces():
+            if space.name not in known:
+                yield space.name
     else:
         async for found in client.primitives(prefix, None if kind == "primitive" else kind):
             yield found.name

@@ -290,3 +290,15 @@ class AccessList(TypedDict):
     users: list[dict[str, object]]
     roles: list[RoleRight]
     tokens: list[dict[str, object]]
+
+
+class AccessPage(TypedDict):
+    """``access`` with a list's name and a key: the ``rows`` of ``users``, ``roles`` or ``tokens`` behind that
+    key. The first key is empty, and ``behind`` is the next one, or None. An empty name asks for no rows."""
+
+    on: bool
+    you: str
+    your_token: str
+    user_count: int
+    rows: list[Any]
+    behind: str | None

@@ -34,6 +34,7 @@ async def test_answers_have_the_declared_keys_and_no_others(tmp_path: Path) -> N
             check(await client.admin("cluster"), answers.Cluster)
             check(await client.admin("plan", False), answers.BalancePlan)
             check(await client.admin("access"), answers.AccessList)
+            check(await client.admin("access", "roles", ""), answers.AccessPage)
             check(await client.admin("groups"), list[answers.GroupReport])
             async with client.lock("held"):
                 session = bytes.fromhex(client.session.id)

@@ -7,17 +7,18 @@ disconnecting your programs.
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from typing import Final
 
 import trio
 
+from quorate.ops.cli.access_lists import access_summary
 from quorate.ops.cli.arguments import Directory
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, Failure, notice, reported_as, trying_to
 from quorate.ops.cli.output import Answer, write_line, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.survey import Survey
-from quorate.router.wire.answers import AccessList
 from quorate.router.wire.status import NodeStatus
 
 app: Final = App("access", help="Access control: turn it on or off, recover from a lockout.")
@@ -32,7 +33,7 @@ async def show(*, common: CommonOptions = DEFAULTS) -> int:
     their certificates: create users for those that you know.
     """
     async with reading(common) as client:
-        access: AccessList = await administer(client, "access")
+        access = await access_summary(partial(administer, client))
         survey = Survey(client, common.identity())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey.run)
@@ -55,7 +56,7 @@ async def show(*, common: CommonOptions = DEFAULTS) -> int:
             {
                 "on": access["on"],
                 "you": access["you"] or None,
-                "users": len(access["users"]),
+                "users": access["user_count"],
                 "without_user": dict(addresses),
                 "unknown_names": dict(names),
             },

@@ -10,15 +10,17 @@ variable.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Final, Literal
 
+from quorate.ops.cli.access_lists import access_rows
 from quorate.ops.cli.arguments import FILLED, RoleName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, done_if, notice
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Group, Parameter
 from quorate.primitives.wire.together import SEPARATOR, shown_name
-from quorate.router.wire.answers import AccessList, RoleRight
+from quorate.router.wire.answers import RoleRight
 
 app: Final = App("role", help="Roles: what users may read, write and administer.")
 
@@ -94,8 +96,8 @@ async def set_(
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the rights of all roles."""
     async with reading(common) as client:
-        access: AccessList = await administer(client, "access")
-    write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in access["roles"]])
+        rights = await access_rows(partial(administer, client), "roles")
+    write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in rights])
     return DONE
 
 

@@ -9,9 +9,11 @@ import math
 import os
 import time
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from quorate.ops.cli.access_lists import access_rows
 from quorate.ops.cli.arguments import Seconds, TokenId, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if, trying_to
@@ -19,7 +21,7 @@ from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.commands.security.user import withdraw
 from quorate.router.tokens import HEAD
-from quorate.router.wire.answers import AccessList
+from quorate.router.wire.answers import AccessPage
 
 app: Final = App("token", help="Tokens that authenticate clients: create, list, revoke.")
 _YEAR_10000_S: Final = 253_402_300_800
@@ -98,8 +100,8 @@ def _write(file: Path, token: str) -> None:
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List tokens by their ids, which are the part of a token between its two underscores."""
     async with reading(common) as client:
-        access: AccessList = await administer(client, "access")
-    write_rows(common.write, _TOKENS, access["tokens"])
+        tokens = await access_rows(partial(administer, client), "tokens")
+    write_rows(common.write, _TOKENS, sorted(tokens, key=lambda token: (token["user"], token["created"])))
     return DONE
 
 
@@ -118,8 +120,8 @@ async def revoke(id: TokenId, /, *, common: CommonOptions = DEFAULTS) -> int:
         text = "that is a whole token: give its id, which is the part between the first two underscores"
         raise Failure(text, NOT_FOUND)
 
-    def own(access: AccessList) -> Row | None:
-        return {"id": id, "user": access["you"], "revoked": True} if access.get("your_token") == id else None
+    def own(access: AccessPage) -> Row | None:
+        return {"id": id, "user": access["you"], "revoked": True} if access["your_token"] == id else None
 
     answer = await withdraw(common, own, "token-revoke", id)
     code = done_if(answer["revoked"], f"there is no token {id!r}; `quorate token ls` lists the ids")

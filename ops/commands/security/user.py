@@ -24,13 +24,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from quorate.ops.cli.access_lists import access_rows, access_summary
 from quorate.ops.cli.arguments import RoleName, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, changing, reading
 from quorate.ops.cli.exits import DONE, done_if
 from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.primitives.errors import PermissionDenied
-from quorate.router.wire.answers import AccessList
+from quorate.router.wire.answers import AccessPage
 
 app: Final = App("user", help="Users: create, list, remove, and give them roles.")
 
@@ -38,7 +39,7 @@ _USERS: Final = ("name", Column("roles"), Column("tokens"))
 
 
 async def withdraw(
-    common: CommonOptions, own_answer: Callable[[AccessList], Row | None], operation: str, *arguments: object
+    common: CommonOptions, own_answer: Callable[[AccessPage], Row | None], operation: str, *arguments: object
 ) -> Row:
     """Runs an operation that may take away the caller's own right to administer, and returns its answer.
 
@@ -47,7 +48,7 @@ async def withdraw(
     case, or None if the change concerns another user.
     """
     async with changing(common) as client:
-        own = own_answer(await administer(client, "access"))
+        own = own_answer(await access_summary(partial(administer, client)))
         try:
             answer: Row = await administer(client, operation, *arguments)
         except PermissionDenied:
@@ -57,7 +58,7 @@ async def withdraw(
     return answer
 
 
-def _if_own(name: str, answer: Row, access: AccessList) -> Row | None:
+def _if_own(name: str, answer: Row, access: AccessPage) -> Row | None:
     return answer if access["you"] == name else None
 
 
@@ -85,8 +86,8 @@ async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAU
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List users with their roles, and how many tokens they have."""
     async with reading(common) as client:
-        access: AccessList = await administer(client, "access")
-    write_rows(common.write, _USERS, access["users"])
+        users = await access_rows(partial(administer, client), "users")
+    write_rows(common.write, _USERS, users)
     return DONE
 
 

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.levels import LEVEL_OF_ACCESS
-from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.primitives.wire.codec import check_name, check_namespace, encode_value
 from quorate.primitives.wire.records import Type
 from quorate.primitives.wire.together import KEY, SEPARATOR, split_name
-from quorate.router.wire.answers import AccessList, RoleRight
-from quorate.shards.engine.admin.outcome import Outcome, Refusal, check_types
+from quorate.router.wire.answers import AccessList, AccessPage, RoleRight
+from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS, Outcome, Refusal, check_types
 from quorate.shards.replica.system.access import (
     ADMIN_ROLE,
     ANY_TYPE,
@@ -29,6 +29,7 @@ from quorate.shards.replica.system.access import (
     Grant,
     Right,
     Token,
+    right_for_all,
 )
 from quorate.shards.replica.system.records import (
     expiry_record,
@@ -46,6 +47,8 @@ ROLES_MAX: Final = 1000
 GRANTS_MAX: Final = 200
 """Grants of one role."""
 NOTE_CHARS_MAX: Final = 200
+PAGE_BYTES: Final = 48 << 10
+"""The rows of a page fit into an answer that an older node passes on. One role's rights share a page."""
 TOKEN_ID: Final = re.compile(r"[a-z0-9]{8,32}")
 _HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,5},t=\d,p=[1-4]\$[\w+/]{16,64}\$[\w+/]{22,99}", re.ASCII)
 """Parameters that a node can check in a fraction of a second."""
@@ -89,32 +92,41 @@ class AccessAdministration:
     # --- Access control as a whole ------------------------------------------------------------------
 
     def _list(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
-        """``[]``: describes users, roles and tokens."""
-        check_types(arguments, [])
-        access, expires = cluster.access, cluster.access.expires
-        tokens = Counter(token.user for token in access.tokens.values())
-        roles = {ADMIN_ROLE: (EVERYTHING,), **access.roles}
+        """``[]``: describes all users, roles and tokens, if they fit into one answer. ``[list, behind]``: a
+        page of one of these lists."""
+        access = cluster.access
+        if arguments:
+            check_types(arguments, [str, str])
+            return Outcome(self._page(access, arguments[0], arguments[1]))
+        tokens = [row for _, rows in _rows(access, "tokens", "") for row in rows]
         found: AccessList = {
             "on": access.is_on,
             "you": self._user,
             "your_token": self._token,
-            "users": [
-                {"name": name, "roles": list(roles), "tokens": tokens[name]}
-                for name, roles in sorted(access.users.items())
-            ],
-            "roles": [_right(role, grant) for role, grants in sorted(roles.items()) for grant in grants],
-            "tokens": [
-                {
-                    "id": token.id,
-                    "user": token.user,
-                    "created": token.created_s,
-                    "expires": expires.get(token.id),
-                    "note": token.note,
-                }
-                for token in sorted(access.tokens.values(), key=lambda token: (token.user, token.created_s))
-            ],
+            "users": [row for _, rows in _rows(access, "users", "") for row in rows],
+            "roles": [row for _, rows in _rows(access, "roles", "") for row in rows],
+            "tokens": sorted(tokens, key=lambda token: (token["user"], token["created"])),
         }
         return Outcome(found)
+
+    def _page(self, access: Access, listed: str, behind: str) -> AccessPage:
+        page: AccessPage = {
+            "on": access.is_on,
+            "you": self._user,
+            "your_token": self._token,
+            "user_count": len(access.users),
+            "rows": [],
+            "behind": None,
+        }
+        size, last = 0, behind
+        for key, rows in _rows(access, listed, behind):
+            size += len(encode_value(rows))
+            if size > PAGE_BYTES and page["rows"]:
+                page["behind"] = last
+                break
+            page["rows"].extend(rows)
+            last = key
+        return page
 
     def _switch(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether it is on]``: switches access control on, if the one who asks stays an administrator, or
@@ -129,16 +141,20 @@ class AccessAdministration:
             )
         return Outcome({"on": on}, [] if access.is_on == on else [switch_record(on=on)])
 
-    def _check_administrators(self, after: Access) -> None:
-        """Raises Refusal if access control is on and no user could switch it off after a change."""
+    def _check_administrators(self, before: Access, after: Access) -> None:
+        """Raises Refusal if access control is on, and a change may take the last way in from its
+        administrators. The cluster does not know which of them have certificates, except for the caller."""
         if not after.is_on:
             return
         now_s = self._wall_s()
-        valid = {id: token.user for id, token in after.tokens.items() if not after.has_expired(id, now_s)}
+        valid = _valid_tokens(after, now_s)
         has_come_in = self._token in valid if self._token else bool(self._user)
         if has_come_in and after.is_administrator(self._user):
             return
-        if not any(after.is_administrator(user) for user in set(valid.values())):
+        previous, remaining = _administrators(before), _administrators(after)
+        if any(user in remaining for user in valid.values()):
+            return
+        if previous - remaining or any(user in previous for user in _valid_tokens(before, now_s).values()):
             raise Refusal(_LOCKED_OUT)
 
     # --- Users --------------------------------------------------------------------------------------
@@ -153,7 +169,7 @@ class AccessAdministration:
         if name not in access.users and len(access.users) >= USERS_MAX:
             raise Refusal(f"the cluster has {USERS_MAX} users already")
         wanted = tuple(dict.fromkeys(roles))
-        self._check_administrators(access._replace(users={**access.users, name: wanted}))
+        self._check_administrators(access, access._replace(users={**access.users, name: wanted}))
         return Outcome({"name": name, "roles": list(wanted)}, [user_record(name, wanted)])
 
     def _remove_user(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
@@ -164,7 +180,7 @@ class AccessAdministration:
             return Outcome({"name": name, "removed": False})
         users = {user: roles for user, roles in access.users.items() if user != name}
         tokens = {id: token for id, token in access.tokens.items() if token.user != name}
-        self._check_administrators(access._replace(users=users, tokens=tokens))
+        self._check_administrators(access, access._replace(users=users, tokens=tokens))
         ended = [expiry_record(id, None) for id in access.tokens if id not in tokens and id in access.expires]
         return Outcome({"name": name, "removed": True}, [user_record(name, None), *ended])
 
@@ -201,7 +217,7 @@ class AccessAdministration:
             answer["created"] = role not in access.roles
         if len(grants) > GRANTS_MAX:
             raise Refusal(f"the role {role} has {GRANTS_MAX} rights already: use prefixes, or another role")
-        self._check_administrators(access._replace(roles={**access.roles, role: tuple(grants)}))
+        self._check_administrators(access, access._replace(roles={**access.roles, role: tuple(grants)}))
         try:
             return Outcome(answer, [role_record(role, grants)])
         except TooLarge:
@@ -256,11 +272,53 @@ class AccessAdministration:
         if id not in access.tokens:
             return Outcome({"id": id, "revoked": False})
         tokens = {other: token for other, token in access.tokens.items() if other != id}
-        self._check_administrators(access._replace(tokens=tokens))
+        self._check_administrators(access, access._replace(tokens=tokens))
         records = [revoke_record(id)]
         if EXPIRY + id in cluster.settings:
             records.append(expiry_record(id, None))
         return Outcome({"id": id, "user": access.tokens[id].user, "revoked": True}, records)
+
+
+def _valid_tokens(access: Access, now_s: float) -> dict[str, str]:
+    """The user of each token that has not expired, by its id."""
+    return {id: token.user for id, token in access.tokens.items() if not access.has_expired(id, now_s)}
+
+
+def _administrators(access: Access) -> set[str]:
+    roles = {role for role, grants in _roles(access).items() if right_for_all(grants) == Right.ADMIN}
+    return {user for user, own in access.users.items() if not roles.isdisjoint(own)}
+
+
+def _roles(access: Access) -> Mapping[str, tuple[Grant, ...]]:
+    return {ADMIN_ROLE: (EVERYTHING,), **access.roles}
+
+
+def _rows(access: Access, listed: str, behind: str) -> Iterator[tuple[str, list[Any]]]:
+    """The keys of a list that sort after ``behind``, in order, each with its rows. Unlike a position, a key
+    keeps its place if the list changes between two pages."""
+    if listed == "users":
+        tokens = Counter(token.user for token in access.tokens.values())
+        for name in sorted(key for key in access.users if key > behind):
+            yield name, [{"name": name, "roles": list(access.users[name]), "tokens": tokens[name]}]
+    elif listed == "roles":
+        roles = _roles(access)
+        for role in sorted(key for key in roles if key > behind):
+            yield role, [_right(role, grant) for grant in roles[role]]
+    elif listed == "tokens":
+        for id in sorted(key for key in access.tokens if key > behind):
+            yield id, [_token(access.tokens[id], access.expires.get(id))]
+    elif listed:
+        raise Refusal(OTHER_ARGUMENTS)
+
+
+def _token(token: Token, expires: int | None) -> dict[str, object]:
+    return {
+        "id": token.id,
+        "user": token.user,
+        "created": token.created_s,
+        "expires": expires,
+        "note": token.note,
+    }
 
 
 def _right(role: str, grant: Grant) -> RoleRight:
