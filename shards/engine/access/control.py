@@ -355,6 +355,8 @@ class AccessControl:
         space = f" in the namespace {subject.namespace!r}" if subject.namespace else ""
         is_name = subject.type == Type.CATALOG  # Clients look it up before they read.
         asked = "looking up a name" if is_name else f"{operation} of {indefinite(type_)}"
+        if type_ == "latch" and operation == "CREATE":  # Clients send it before a first wait, too.
+            asked = "changing or waiting for a latch"
         text = (
             f"{asked} needs the right {RIGHTS[needed]}, which {guard.caller.user} does not have for "
             f"{shown_name(subject.name)}{space}{REMEDY}"

@@ -25,11 +25,14 @@ class _Request(NamedTuple):
     """A name in it that is no user's, and so may be a secret in the wrong place; else empty."""
     nameless: str
     """The target without that name."""
+    is_refused: bool
+    begun: int | None
+    """The group whose first piece of a backup it asks for."""
 
 
 class AuditedRequests:
     """The requests of this node's clients that change something, until they are answered. The log has backups
-    too, since they read all data: a line for each connection that takes one."""
+    too, since they read all data: a line for each, though it takes many requests."""
 
     __slots__ = ("_audit", "_cluster", "_saving", "_under_way")
 
@@ -38,8 +41,9 @@ class AuditedRequests:
         self._audit: Final = audit
         self._under_way: Final[dict[tuple[int, int], _Request]] = {}
         """By connection and request."""
-        self._saving: Final[set[int]] = set()
-        """Connections whose backup has its line."""
+        self._saving: Final[dict[int, set[int]]] = {}
+        """Connections whose backup has its line, with the groups that it has begun to read. Reading one of
+        them anew is another backup."""
 
     def begin(
         self, guard: Guard, request: int, operation: str, arguments: list[Any], is_refused: bool
@@ -47,7 +51,8 @@ class AuditedRequests:
         """A request has arrived. ``is_refused``: its user has no right for it. Then it is recorded even if it
         would change nothing."""
         connection = guard.connection
-        may_begin_backup = operation == "backup" and connection not in self._saving
+        begun = _begun_group(arguments) if operation == "backup" else None
+        may_begin_backup = operation == "backup" and (begun is not None or connection not in self._saving)
         if operation in READ_ONLY and not (is_refused or may_begin_backup):
             return
         self._end(connection, request, Outcome.UNKNOWN, "its number was used again")
@@ -58,7 +63,7 @@ class AuditedRequests:
             unknown = str(arguments[at])
             nameless = target_of(operation, [*arguments[:at], "?", *arguments[at + 1 :]], self._node_name)
         self._under_way[connection, request] = _Request(
-            guard, operation[:OPERATION_CHARS_MAX], target, unknown, nameless
+            guard, operation[:OPERATION_CHARS_MAX], target, unknown, nameless, is_refused, begun
         )
 
     def answered(self, connection: int, request: int, code: int, text: str) -> None:
@@ -68,23 +73,40 @@ class AuditedRequests:
 
     def closed(self, connection: int) -> None:
         """A connection is closed. Its requests may still be under way."""
-        self._saving.discard(connection)
+        self._saving.pop(connection, None)
 
     def _end(self, connection: int, request: int, outcome: str, reason: str) -> None:
         found = self._under_way.pop((connection, request), None)
         if found is not None:
-            guard, operation, target, unknown, nameless = found
-            if operation == "backup" and outcome == Outcome.DONE:
-                if connection in self._saving:
-                    return  # It asked for several pieces at once.
-                if guard.is_open:
-                    self._saving.add(connection)
+            guard, operation, target, unknown, nameless, is_refused, begun = found
+            if operation == "backup" and not is_refused and self._has_line(guard, begun, outcome):
+                return
             if unknown and not (operation == "user-set" and outcome == Outcome.DONE):
                 target = nameless
                 reason = reason.replace(f"no user {unknown}", "no such user").replace(repr(unknown), "?")
             self._audit.note(guard.caller, operation, target, outcome, reason)
 
+    def _has_line(self, guard: Guard, begun: int | None, outcome: str) -> bool:
+        """Notes the answer to a request for a piece. Returns whether its backup has a line already."""
+        groups = self._saving.get(guard.connection)
+        read: set[int] = set()
+        if begun is not None and outcome == Outcome.DONE:
+            read.add(begun)
+        if groups is not None and begun not in groups:
+            groups.update(read)
+            return True
+        if outcome == Outcome.DONE and guard.is_open:
+            self._saving[guard.connection] = read
+        return False
+
     def _node_name(self, node: int) -> str:
         shard_map = self._cluster.shard_map
         found = None if shard_map is None else shard_map.nodes.get(NodeId(node))
         return f"node {node}" if found is None else found.name
+
+
+def _begun_group(arguments: list[Any]) -> int | None:
+    """The group of a request for a backup's piece, if that is the first one."""
+    if [type(one) for one in arguments] == [int, int, int] and arguments[2] == 0:
+        return int(arguments[0])
+    return None

@@ -170,6 +170,47 @@ def test_a_backup_is_logged_as_done_even_if_its_first_request_failed(node: Node)
     assert [line["outcome"] for line in node.lines()[before:]] == ["refused", "done"]
 
 
+def test_each_backup_on_one_connection_has_its_line(node: Node) -> None:
+    before = len(node.lines())
+    with node.connect("alice") as client:
+        for count in (1, 2, 3):
+            for group in (1, 0):
+                with suppress(quorate.QuorateError):  # A piece is no value that this call could decode.
+                    client.admin("backup", group, 100 + count, 0)
+            assert [line["outcome"] for line in node.lines()[before:]] == ["done"] * count
+
+
+def test_only_a_change_that_concerns_administrators_counts_as_a_lockout(node: Node) -> None:
+    """The only administrator has a certificate, and the caller is a node."""
+    token = new_token("carl")[1]
+    assert node.run("user", "set", "alice", "admin") == node.run("access", "on") == 0
+    try:
+        with node.connect("n1") as client:
+            client.admin("role-set", "guest", "read", None, "", "", True)
+            client.admin("user-set", "carl", ["guest"])
+            client.admin("token-add", *token)
+            client.admin("token-revoke", token.id)
+            client.admin("user-remove", "carl")
+            for change in (("user-remove", "alice"), ("user-set", "alice", ["guest"])):
+                with pytest.raises(quorate.QuorateError, match="no administrator could get in"):
+                    client.admin(*change)
+            client.admin("user-set", "dora", ["admin"])
+    finally:
+        assert node.run("user", "remove", "dora") in (0, 3)
+        assert node.run("access", "off") == 0
+
+
+def test_a_reader_learns_that_waiting_for_a_latch_needs_write(node: Node) -> None:
+    assert node.run("role", "set", "reader", "read") == node.run("user", "set", "bob", "reader") == 0
+    assert node.run("user", "set", "alice", "admin") == node.run("access", "on") == 0
+    try:
+        with node.connect("bob") as client, pytest.raises(quorate.PermissionDenied) as caught:
+            client.latch("started").wait(timeout=GUARD_S)
+    finally:
+        assert node.run("access", "off") == 0
+    assert "waiting for a latch needs the right write" in str(caught.value)
+
+
 def test_an_expired_token_does_not_count_as_a_way_in(node: Node) -> None:
     (text, valid), (_, expired) = new_token("alice"), new_token("alice")
     assert node.run("user", "set", "alice", "admin") == 0
