@@ -210,6 +210,7 @@ def read_at(url, token):
 )
 def test_a_node_with_a_bad_disk_serves_no_withdrawn_access(bad_disk, urls, tmp_path, change):
     root, bob = tmp_path / "root", tmp_path / "bob"
+    run(urls[0], "group", "move-leader", "3", "n1")  # A stalled leader answers no read.
     run(urls[0], "role", "set", "app", "write")
     for user, role, file in (("root", "admin", root), ("bob", "app", bob)):
         run(urls[0], "user", "set", user, role)
@@ -233,6 +234,7 @@ def test_a_node_with_a_bad_disk_serves_reads_while_its_users_are_current(
     bad_disk, urls, tmp_path, monkeypatch
 ):
     root, spare = tmp_path / "root", tmp_path / "spare"
+    run(urls[0], "group", "move-leader", "3", "n1")  # A stalled leader answers no read.
     run(urls[0], "user", "set", "root", "admin")
     run(urls[0], "token", "create", "root", "--file", root)
     run(urls[0], "access", "on", "--token-file", root)
