@@ -263,6 +263,11 @@ class SessionCore:
         self._dirty.update(leaving)
         return not leaving
 
+    def follow_another(self) -> None:
+        """The caller may have seen revisions in an earlier session, which this one does not know. So each
+        group's reads are linearizable until its leader has answered."""
+        self._dispatcher.follows_another = True
+
     def lose_leases(self, now_ms: int) -> None:
         """Loses all leases, as if they had run out. Calls continue under new registrations."""
         for group in self.groups.values():
@@ -514,6 +519,8 @@ class SessionCore:
         ):
             self._misrouted(now_ms, link, group, call, answer)
         else:
+            if code <= Code.CONDITION:
+                group.seen_leader = True
             is_quiet = call.kind <= CallKind.QUERY and not group.backoff.tries
             group.answered(now_ms, call, answer)
             if is_quiet and not group.has_work:

@@ -11,6 +11,7 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BODY_BYTES_MAX
 from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Read
 from quorate.primitives.wire.together import shown_name
 from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
@@ -31,6 +32,7 @@ class Dispatcher:
         "context",
         "dirty",
         "finished",
+        "follows_another",
         "groups",
         "has_new_commands",
         "resolved",
@@ -50,6 +52,8 @@ class Dispatcher:
         """Calls of watches that have an outcome."""
         self.has_new_commands = False
         """Whether a command was started since the core cleared this."""
+        self.follows_another = False
+        """See ``SessionCore.follow_another``."""
         self._calls = 0
         self._bytes = 0
         self._started = 0
@@ -127,8 +131,10 @@ class Dispatcher:
             group_id = GroupId(call.group) if call.slot == GROUP_SLOT else shard_map.group(call.slot)
             group = self.group(group_id)
             if call.read:
-                self._reads.add(now_ms, group, call)
-                continue
+                if group.seen_leader or not self.follows_another:
+                    self._reads.add(now_ms, group, call)
+                    continue
+                call.read = Read.LINEARIZABLE
             if call.deferred and not call.is_attend and self._refuses(group, call):
                 continue
             group.add(now_ms, call)

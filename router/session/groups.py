@@ -52,6 +52,7 @@ class GroupSession(Pace):
         "own",
         "queries",
         "seen",
+        "seen_leader",
         "seen_of_all",
         "used_ms",
     )
@@ -73,6 +74,8 @@ class GroupSession(Pace):
         self._encoder: Final = QueryEncoder()
         self.seen = 0
         """The highest revision of the group that this client has seen."""
+        self.seen_leader = False
+        """Whether a leader has answered. Then ``seen`` covers all that happened before the session began."""
         self.seen_of_all = 0
         """Up to this revision, what the client has seen counts for all slots of the group by its map; see
         :meth:`seen_in`."""

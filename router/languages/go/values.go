@@ -31,7 +31,7 @@ type Pair[K, V any] struct {
 // Linearizable lets a read include every write that was complete before. That is the default.
 func Linearizable() Option { return WithRead(ReadLevel{Linearizable: new(true)}) }
 
-// Sequential lets a read include at least what this session has seen.
+// Sequential lets a read include at least what this client has written or read, in any session.
 func Sequential() Option { return WithRead(ReadLevel{Sequential: new(true)}) }
 
 // Causal lets a read include at least everything up to the position.

@@ -87,6 +87,7 @@ class Session:
         """Runs the client until the program closes the session or falls silent."""
         try:
             async with self._connect() as self.client, trio.open_nursery() as self._nursery:
+                self.client.driver.core.follow_another()  # Programs replace a lost session unasked.
                 started()
                 try:
                     with self._life:

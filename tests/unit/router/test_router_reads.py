@@ -92,6 +92,24 @@ def test_a_read_avoids_a_lagging_replica_and_never_returns_older_state(level: Re
     assert read(driver, ref, level) == 2
 
 
+@pytest.mark.parametrize("level", [SEQUENTIAL, Causal(None), Stale(10.0)])
+def test_a_session_that_follows_another_reads_nothing_older(level: ReadLevel) -> None:
+    cluster, keys = ModelCluster(), [encode_key(at) for at in range(12)]
+    earlier, ref = connected(cluster), spread_map("m")
+    earlier.wait(*(earlier.command(ref, Op.PUT, [key], b"\1", key=key) for key in keys))
+    for group, state in cluster.groups.items():
+        for node in {1, 2, 3} - {state.leader}:
+            cluster.lag(group, node)
+    earlier.wait(*(earlier.command(ref, Op.PUT, [key], b"\2", key=key) for key in keys))
+    for seed in range(1, 5):
+        later, ref = Driver(cluster, seed=seed, addresses=("node1:1", "node2:1", "node3:1")), spread_map("m")
+        later.core.follow_another()
+        for key in keys:
+            (answer,) = later.wait(later.query(ref, QueryOp.GET, [key], key=key, read=level))
+            assert answer is not None
+            assert answer.result.endswith(b"\2")
+
+
 def test_a_read_may_miss_the_write_of_another_client_unless_given_its_position() -> None:
     cluster = ModelCluster()
     one, other = connected(cluster), connected(cluster, seed=1)
