@@ -83,6 +83,8 @@ BY_HAND: Final = {
  *
  * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
  * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
+ * Do not interrupt the worker from a task's {@code onLost}: one late task would end this call. Check
+ * {@code isValid} instead.
  */
 public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
     while (true) {
@@ -112,6 +114,8 @@ public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) 
  * Receives one message after another, and acknowledges each with the handler's reply, until an interrupt, an
  * error or the membership's end stops that with an exception. If a message does not fit the type, or a reply
  * cannot be sent, that is logged, and the message is acknowledged without a reply.
+ *
+ * <p>Any exception of the handler ends this call. Serve again or release the membership, or senders time out.
  */
 public void serve(Function<V, V> handler) {
     java.util.function.BiConsumer<Message<?>, QuorateException> skip = (message, error) -> {

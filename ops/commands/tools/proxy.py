@@ -54,8 +54,8 @@ def proxy(
         File with the secret; created if it is missing. Default: $QUORATE_PROXY_SECRET, or the file that
         $QUORATE_PROXY_SECRET_FILE names.
     child
-        For client libraries: ignore signals other than TERM, and stop when standard input is closed and no
-        session is left.
+        For client libraries: ignore INT, QUIT, HUP, and user and timer signals. Stop when standard input is
+        closed and no session is left.
     url
         Address of the cluster. Default: $QUORATE_URL, the context, or quorate://127.0.0.1:7400.
     context

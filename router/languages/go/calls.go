@@ -17,6 +17,9 @@ const (
 
 // Option is an optional argument. Each call lists those it takes, and fails with [ErrInvalidArgument] for
 // any other. The zero Option does nothing.
+//
+// Give a key or value the handle's own type, since nothing checks that: WithStart(5) is before all texts,
+// WithKey("ab") matches no [Bytes], and WithValue(1) no float64.
 type Option struct {
 	name  string
 	value any
@@ -204,10 +207,11 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 			e := *err
 			if p.before > 0 && !s.method.reads {
 				e.Retry = RetryAmbiguous
-				e.Message += fmt.Sprintf(" (the first %d members took effect)", p.before)
+				e.Message += fmt.Sprintf(" (at least the first %d members took effect)", p.before)
 			}
-			if e.Kind == ErrQueueFull {
+			if e.Kind == ErrQueueFull && p.before > 0 { // The service has counted only within this part.
 				e.Index += int64(p.before)
+				e.Message = fmt.Sprintf("the queue is full (the first %d members took effect)", e.Index)
 			}
 			if failed = &e; !s.method.ends {
 				break

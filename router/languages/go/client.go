@@ -152,7 +152,8 @@ func (h *Client) Together(key string) *Client {
 }
 
 // State returns the state as of the latest ping. So a new client may be Suspended for a second.
-// [Client.Reach] asks the cluster itself.
+// [Client.Reach] asks the cluster itself. Lost may be too brief for polling: to notice that entries of the
+// session are gone, watch them.
 func (h *Client) State() State {
 	s := h.link.latest.Load().session
 	if h.link.ctx.Err() != nil {

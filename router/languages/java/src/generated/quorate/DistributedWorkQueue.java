@@ -291,6 +291,8 @@ public final class DistributedWorkQueue<V> {
      *
      * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
      * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
+     * Do not interrupt the worker from a task's {@code onLost}: one late task would end this call. Check
+     * {@code isValid} instead.
      */
     public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
         while (true) {

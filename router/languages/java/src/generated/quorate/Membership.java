@@ -93,6 +93,8 @@ public final class Membership<K, V> extends Held {
      * Receives one message after another, and acknowledges each with the handler's reply, until an interrupt, an
      * error or the membership's end stops that with an exception. If a message does not fit the type, or a reply
      * cannot be sent, that is logged, and the message is acknowledged without a reply.
+     *
+     * <p>Any exception of the handler ends this call. Serve again or release the membership, or senders time out.
      */
     public void serve(Function<V, V> handler) {
         java.util.function.BiConsumer<Message<?>, QuorateException> skip = (message, error) -> {
