@@ -38,7 +38,7 @@ CUT: Final = "are both up but cannot reach each other."
 _ABOUT_TLS: Final = re.compile(r" certificate\b| accepts TLS only| does not (use|speak) TLS")
 """Finds the reasons for a missing link in which the other node has answered, so it runs and is reachable."""
 _FIX_TLS: Final = "Correct the certificates or the TLS settings"
-_FULL: Final = "The node rejects new data until space is freed; reads still work."
+_FULL: Final = "The node rejects new data until space is freed; reads still work, unless users change."
 _PAUSED: Final = "The node has paused until space is freed; even reads wait for it."
 _BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
