@@ -13,7 +13,9 @@ from quorate.router.tls.certificates import Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.logs import log
 from quorate.shards.node.platform import Platform
+from quorate.shards.replica.interfaces.store import Store
 from quorate.shards.replica.system.levels import OWN_LEVELS
+from quorate.shards.replica.system.machine import RECOVERIES
 from quorate.shards.replica.system.node_labels import whole_labels
 from quorate.shards.replica.system.orderings import RAFT, ordering_of
 from quorate.shards.runtime.peers.bootstrap import (
@@ -62,6 +64,30 @@ class Identity(NamedTuple):
         # A node that has just joined has not applied its own admission yet, so it has no address to compare.
         # An initial member has no map until the cluster forms, and until then it probes its peers anyway.
         return self.admission is not None
+
+
+def check_restored_starts_alone(config: NodeConfig, directory: NodeRecord, store: Store) -> None:
+    """Raises :class:`StartError` at the first start of a restored node whose settings name other nodes. It is
+    the whole cluster, so they may have restored the same backup, and each would grant the same locks. Later
+    starts accept such settings, since other nodes may have joined by then."""
+    others = sorted(set(config.cluster) - {config.name})
+    if directory.admission is None or not (others or config.join):
+        return
+    admission = decode_admission(directory.admission)
+    if any(info.peer_address for info in admission.nodes):
+        return  # Only a restore admits a node without an address.
+    from quorate.shards.node.offline.recovering import read_state  # Other nodes need not load it.
+
+    # With the entries of the log: after a crash, the stored state may lack the address of the first start.
+    state = read_state(store)
+    own = None if state is None else state.shard_map.nodes.get(admission.node)
+    if own is not None and not own.peer_address:
+        given = f"--cluster or the [cluster] table names {', '.join(others)}" if others else "it has --join"
+        raise StartError(
+            f"{config.data} was restored from a backup, so {config.name} is a whole cluster, but {given}. "
+            "Restore on one node only, and start it with --peer instead. The other nodes join it with empty "
+            "directories: see docs/run/backup.md#restore-a-backup"
+        )
 
 
 async def find_identity(
@@ -162,6 +188,7 @@ def take_place(
     info, admission = identity.info, identity.admission
     engine.register(info, config.labels)
     _warn_of_ignored_options(config, engine, is_initial_member=admission is None)
+    _warn_of_former_members(config, engine)
     if admission is not None:
         engine.join(admission.replica, dict(admission.system_nodes))
         return Joined(info.name, info.store_id, info.client_address, info.peer_address, admission.cluster_id)
@@ -195,6 +222,19 @@ def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: E
         data=str(config.data),
         ordering=config.ordering or RAFT,
     )
+
+
+def _warn_of_former_members(config: NodeConfig, engine: Engine) -> None:
+    """A recovered node starts with its old settings, so it cannot refuse those that name other nodes."""
+    state, others = engine.cluster, sorted(set(config.cluster) - {config.name})
+    if state is None or RECOVERIES not in state.settings or not others:
+        return
+    if [info.name for info in state.shard_map.nodes.values()] == [config.name]:
+        log.warning(
+            "this node is the whole cluster since a recovery or restore; any other node of --cluster that "
+            "runs is a separate cluster with its own locks: stop it, and let it join with an empty directory",
+            others=others,
+        )
 
 
 def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_initial_member: bool) -> None:

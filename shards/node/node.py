@@ -35,7 +35,7 @@ from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Network
 from quorate.shards.frontends.monitoring.measured import OnDatabase
 from quorate.shards.logs import log
-from quorate.shards.node.identity import find_identity
+from quorate.shards.node.identity import check_restored_starts_alone, find_identity
 from quorate.shards.node.maintenance import jobs_of
 from quorate.shards.node.parts import Parts, Resources, span_maker
 from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
@@ -139,6 +139,7 @@ async def prepare_node(config: NodeConfig, network: Network) -> None:
 
 async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:
     config, platform, storage = resources.config, resources.platform, resources.storage
+    check_restored_starts_alone(config, storage.directory, storage.store)
     identity = await find_identity(config, platform, storage.directory, resources.credentials)
     parts = Parts(resources, identity)
     servers = Servers(parts)
