@@ -2,7 +2,7 @@
 
 The node that leads group 0 saves them, in a process of its own. It notes in the cluster's state when it
 begins, and the outcome. So another leader knows whether the next backup is due, and whether the node that
-saves one is still there.
+saves one is still there. If the leader begins none, since it lacks the setting, another node notes a failure.
 """
 
 from __future__ import annotations
@@ -50,6 +50,12 @@ def is_due(plan: Plan, last: Backup | None, now_s: float, node: str, running: se
     return abs(now_s - last["began"]) >= plan.every_s
 
 
+def _is_missed(plan: Plan, last: Backup | None, now_s: float) -> bool:
+    """Whether an interval has passed with neither a new backup nor an error. A node that is still saving
+    notes an error by then."""
+    return last is None or (last["error"] is None and abs(now_s - last["began"]) >= plan.every_s)
+
+
 def _can_write(directory: Path) -> bool:
     """Whether this process may write to ``directory``, or create it."""
     while not os.path.exists(directory):
@@ -79,6 +85,10 @@ class ClusterNode(Protocol):
         """Whether the node leads group 0, and may log records there."""
 
     @property
+    def follows_cluster(self) -> bool:
+        """Whether the node is connected to another one that leads group 0, and may log records there."""
+
+    @property
     def connected_names(self) -> set[str]:
         """The names of the nodes that this one is connected to."""
 
@@ -105,17 +115,33 @@ class Schedule:
         # In a thread, like all that touches the directory: a file server may not answer.
         if not await trio.to_thread.run_sync(_can_write, self._plan.directory, abandon_on_cancel=True):
             log.warning("this node cannot write backups", directory=str(self._plan.directory))
+        # Enough for a leader with the setting to begin, also if its clock is a little behind.
+        patience_s = min(RETRY_S, self._plan.every_s / 2)
+        missed_s = 0.0
         while True:
             last = self._node.settings.get(Setting.BACKUP)
             if self._node.leads_cluster and is_due(
                 self._plan, last, time.time(), self._name, self._node.connected_names
             ):
                 await self._save()
+            is_missed = self._node.follows_cluster and _is_missed(self._plan, last, time.time())
+            missed_s = missed_s + LOOK_S if is_missed else 0.0
+            if missed_s > patience_s:
+                missed_s = 0.0
+                await self._note_missed()
             await trio.sleep(LOOK_S)
 
-    async def _save(self) -> None:
+    async def _note_missed(self) -> None:
+        """Tries only once: by a later attempt, another leader may have begun a backup."""
+        error = "the node that leads group 0 has not begun it; give every node the same `backup` setting"
+        log.error(f"the scheduled backup failed: {error}")
+        outcome = self._begun()
+        outcome.update({"error": error, "ended": outcome["began"]})
+        await self._node.log(setting_record(Setting.BACKUP, outcome))
+
+    def _begun(self) -> Backup:
         last: Backup | None = self._node.settings.get(Setting.BACKUP)
-        outcome: Backup = {
+        return {
             "node": self._name,
             "began": time.time(),
             "ended": None,
@@ -125,6 +151,9 @@ class Schedule:
             "error": None,
             "saved": last.get("saved") if last else None,
         }
+
+    async def _save(self) -> None:
+        outcome = self._begun()
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
             return  # Perhaps another node leads by now.
         async with trio.open_nursery() as nursery:

@@ -55,6 +55,16 @@ class ClusterAccess:
         return system.leads and system.applied_inherited
 
     @property
+    def follows_cluster(self) -> bool:
+        """Whether this node is connected to another one that leads group 0, and may log changes of the
+        cluster."""
+        system, state = self._groups.get(SYSTEM_GROUP), self._cluster.state
+        if system is None or state is None or state.level < LEVEL_OF_CHANGES:
+            return False
+        leader = system.leader_node
+        return leader is not None and leader in self._connected
+
+    @property
     def voters_away(self) -> set[str]:
         """The names of the nodes that are not connected, though groups still count on their votes."""
         state = self._cluster.state

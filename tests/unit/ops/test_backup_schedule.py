@@ -7,18 +7,20 @@ import select
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 import trio
+import trio.testing
 from structlog.testing import capture_logs
 
 from quorate.ops.backups import restoring
 from quorate.ops.backups.plan import Plan, parse_plan
 from quorate.ops.backups.retention import backups_in
-from quorate.ops.backups.schedule import RETRY_S, Schedule, is_due
+from quorate.ops.backups.schedule import LOOK_S, RETRY_S, Schedule, is_due
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
@@ -38,6 +40,7 @@ class Leader:
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
         self.leads_cluster = True
+        self.follows_cluster = False
         self.connected_names: set[str] = set()
         self.ended = trio.Event()
 
@@ -57,6 +60,7 @@ class Follower:
     def __init__(self) -> None:
         self.settings: dict[str, Any] = {}
         self.connected_names: set[str] = set()
+        self.follows_cluster = True
         self.was_asked = trio.Event()
 
     @property
@@ -156,6 +160,49 @@ async def test_a_backup_that_holds_up_the_next_one_is_noted_as_overdue(tmp_path:
     noted = leader.settings[Setting.BACKUP]
     assert "has not ended within its interval" in noted["error"]
     assert not is_due(PLAN, noted, noted["began"] + 1e6, "n2", {"n1"})
+
+
+@pytest.mark.parametrize(
+    ("age_s", "fields", "has_leader", "is_noted"),
+    [
+        (None, {}, True, True),
+        (3600, {}, True, True),
+        (3600, {"ended": None}, True, True),
+        (3600, {}, False, False),
+        (3600, {"error": "no space"}, True, False),
+        (60, {}, True, False),
+    ],
+)
+def test_a_backup_that_the_leader_does_not_begin_is_noted_as_failed(
+    monkeypatch: pytest.MonkeyPatch,
+    age_s: int | None,
+    fields: dict[str, Any],
+    has_leader: bool,
+    is_noted: bool,
+) -> None:
+    async def can_write(*_: object, **__: object) -> bool:
+        return True  # The clock would not wait for a thread.
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", can_write)
+    node = Leader()
+    node.leads_cluster, node.follows_cluster = False, has_leader
+    if age_s is not None:
+        node.settings[Setting.BACKUP] = last(began=time.time() - age_s, saved=7.0, **fields)
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Schedule(PLAN, "n2", "127.0.0.1:1", node).run)
+            await trio.sleep(RETRY_S - LOOK_S)
+            assert not node.ended.is_set(), "the leader has time to begin"
+            await trio.sleep(RETRY_S)
+            nursery.cancel_scope.cancel()
+
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert node.ended.is_set() is is_noted
+    if is_noted:
+        noted = node.settings[Setting.BACKUP]
+        assert "give every node the same `backup`" in noted["error"]
+        assert noted["saved"] == (None if age_s is None else 7.0)
 
 
 def test_a_time_from_a_wrong_clock_does_not_suspend_the_backups() -> None:
