@@ -63,7 +63,13 @@ class AuditedRequests:
             unknown = str(arguments[at])
             nameless = target_of(operation, [*arguments[:at], "?", *arguments[at + 1 :]], self._node_name)
         self._under_way[connection, request] = _Request(
-            guard, operation[:OPERATION_CHARS_MAX], target, unknown, nameless, is_refused, begun
+            guard,
+            operation[:OPERATION_CHARS_MAX],
+            target,
+            unknown,
+            nameless,
+            is_refused=is_refused,
+            begun=begun,
         )
 
     def answered(self, connection: int, request: int, code: int, text: str) -> None:
