@@ -9,11 +9,13 @@ from itertools import islice
 from random import Random
 
 import pytest
+import trio
 
 import quorate.blocking
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
 from quorate.shards.frontends.api.messages import encode
+from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import STALL_S, STALLED_MAX
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.chance import SEED
@@ -264,6 +266,38 @@ def test_a_watch_of_a_missing_name_can_continue_before_its_creation(api, python,
         getattr(python, service.lower())("new").put(key, "")
     for watch in (waiting, api.begin(f"{service}.Watch", "new", position=begun.position)):
         assert sorted(one.result.key[-1:] for one in islice(events(watch), 3)) == [b"a", b"b", b"c"]
+
+
+def test_only_a_position_that_the_program_gave_is_bad(node, python):
+    # The watch closes after each event, as if it had stalled, and continues when the name is another map's.
+    planted = """
+import quorate, quorate.shards.frontends.api.watches as it
+async def stall(*_):
+    async with quorate.connect(%r, namespace=%r) as client:
+        await client.map("m").delete()
+        await client.map("m").put(2, 2)
+it.Stalls.wait_for_reader = stall
+"""
+    python.map("m").put(0, 0)
+    with proxy(node.url, planted % (node.url, python.namespace)) as process, Api(process.address) as api:
+        begun = next(watch := api.open(namespace=python.namespace).begin("Map.Watch", "m"))
+        python.map("m").put(1, 1)
+        with pytest.raises(Failed, match="Compacted"):
+            list(watch)
+        with pytest.raises(Failed, match="BadPosition"):
+            next(api.begin("Map.Watch", "m", position=begun.position))
+
+
+def test_a_session_allows_for_what_its_program_has_seen_in_an_earlier_one(node):
+    async def follows_another():
+        session, started = Session("caller", lambda: quorate.connect(node.url), GUARD_S, None), trio.Event()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(session.run, started.set)
+            await started.wait()
+            session.close()
+            return session.client.driver.core._dispatcher.follows_another
+
+    assert trio.run(follows_another)
 
 
 def test_streams_beyond_the_limit_are_refused_until_one_ends(node):

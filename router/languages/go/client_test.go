@@ -190,6 +190,27 @@ func TestATaskOutlastsABadValueAndATransactionThatIsNotApplied(t *testing.T) {
 	}
 }
 
+func TestOnlyAPositionThatTheProgramGaveIsBad(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	value := ValueOf[int](c, "replaced")
+	must(value.Set(ctx, 0))
+	events := value.Watch(ctx)
+	must(value.Set(ctx, 1))
+	var stored Position
+	for event, err := range events {
+		stored = must(event, err).Position
+		break
+	}
+	must(value.Delete(ctx))
+	must(value.Set(ctx, 2))
+	for _, err := range events {
+		is(t, err, ErrCompacted)
+	}
+	for _, err := range value.Watch(ctx, After(stored)) {
+		is(t, err, ErrBadPosition)
+	}
+}
+
 // The service is a child, or else one of the nodes in TEST_NODES, which has their process ids by address.
 func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGKILL} {

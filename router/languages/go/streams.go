@@ -51,6 +51,10 @@ func (f *feed) next() (data []byte, err error) {
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed
 		}
+		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrBadPosition && f.after != "" {
+			// The position is the watch's own, not the program's, so the history that it followed is gone.
+			return nil, failure(ErrCompacted, e.Retry, "the watch cannot continue: "+e.Message, nil)
+		}
 		broken := errors.Is(err, ErrUnavailable) && RetryOf(err) != RetryNever || errors.Is(err, ErrSessionLost)
 		if f.ctx.Err() == nil && (!broken || f.arguments == nil) {
 			return nil, err

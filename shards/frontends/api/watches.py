@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
+from quorate.primitives.errors import BadPosition, Compacted, Unavailable, WatchOverflow
 from quorate.primitives.wire.position import Position
 from quorate.shards.frontends.api.invoking import Invoker
 from quorate.shards.frontends.api.messages import CREATION, position_of
@@ -57,7 +57,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
         raise BadPosition("this text is not a position: start without a position")
     position, sent = position_of(text), int(number or 0)
     is_missing = text == CREATION
-    pace = Pace()
+    pace, has_begun = Pace(), False
     # The second client may begin at a replica that lacks what the session has already seen.
     is_from_now = not text and not options.get("initial") and "revision" not in options
     known = await invoker.owner(session, request).position() if is_from_now else None
@@ -80,6 +80,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                 # The event that ends an empty listing must come before a position does.
                 is_missing = may_create and not options.get("initial")
                 send(None)
+                has_begun = True
                 async for event in events:
                     is_missing = may_create
                     if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
@@ -97,6 +98,11 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                         await exchange.drained()
                     elif not await stalls.wait_for_reader(exchange):
                         break
+        except BadPosition as error:
+            if not has_begun:
+                raise
+            # The position is the watch's own, not the program's, so the history that it followed is gone.
+            raise Compacted(f"the watch cannot continue: {error}") from error
         except (WatchOverflow, Unavailable) as error:
             if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):
                 raise

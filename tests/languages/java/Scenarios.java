@@ -218,6 +218,10 @@ public class Scenarios {
         var value = client.value("v" + UUID.randomUUID(), Long.class);
         value.set(0L);
         var watch = value.watch();
+        var replaced = client.value("r" + UUID.randomUUID(), Long.class);
+        replaced.set(0L);
+        var outdated = replaced.watch();
+        var stored = Option.position(outdated.position().get());
         var grant = client.lock("l" + UUID.randomUUID()).acquire();
         var take = client.queue("empty", Long.class).async().take();
         var results = client.map("m" + UUID.randomUUID(), String.class, Long.class);
@@ -240,6 +244,10 @@ public class Scenarios {
         opened.join();
         fails(UnavailableException.class, tail::next); // A second one would have a gap.
         assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
+        replaced.delete();
+        replaced.set(1L);
+        fails(CompactedException.class, outdated::next); // The program gave no position.
+        fails(BadPositionException.class, () -> replaced.watch(stored));
     }
 
     static int names;

@@ -54,6 +54,9 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
 
     boolean hasItem(Fields response) { return true; }
 
+    /** What the reader gets for the error that has ended the gRPC call. */
+    QuorateException reported(QuorateException error) { return error; }
+
     /** The reader is done with this response. */
     void passed(Fields response) { hasBegun = true; }
 
@@ -100,7 +103,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             cancel.clean();
             feed = null;
         } else {
-            failure = (QuorateException) error.fillInStackTrace();
+            failure = (QuorateException) reported(error).fillInStackTrace();
         }
         return true;
     }

@@ -42,6 +42,13 @@ public final class Watch<E> extends Cursor<E> {
         position = response.optional(told, Codec.STR);
     }
 
+    /** If the watch's own position is refused, not the program's, the history that it followed is gone. */
+    @Override
+    QuorateException reported(QuorateException error) {
+        if (!hasBegun || !(error instanceof BadPositionException)) return error;
+        return new CompactedException("the watch cannot continue: " + error.getMessage(), error.retry);
+    }
+
     @Override
     boolean resumes() {
         if (position == null) return !hasBegun;
