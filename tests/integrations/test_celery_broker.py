@@ -480,6 +480,22 @@ def test_a_queue_of_replies_lasts_as_long_as_its_process_and_not_a_day_longer(
     assert not quorate_client.exists(f"celery/queue/{replies.name}")
 
 
+def test_replies_can_be_polled_and_awaited_in_turn(connect: Connect) -> None:
+    replies, poller = Queue(str(UUID(int=2)), auto_delete=True), connect()
+    waiter = Receiver(connect(), replies, no_ack=True)
+    for turn in range(2):
+        send(poller, "started", "done", queue=replies)
+        wait_until(lambda: waiter.connection.connection.inbox.sources[0].backlog() == 2)
+        polled: list[Any] = []
+        wait_until(lambda polled=polled: polled.extend(rest(poller, replies)) or len(polled) == 2)
+        assert sorted(polled) == ["done", "started"]
+        send(poller, "polled", queue=replies)
+        assert rest(poller, replies) == ["polled"]
+        send(poller, turn, queue=replies)
+        waiter.connection.drain_events(timeout=GUARD_S)
+    assert [message.payload for message in waiter.messages] == [0, 1]
+
+
 # --- Faults and forks ---------------------------------------------------------------------------------
 
 

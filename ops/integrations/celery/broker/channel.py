@@ -317,6 +317,7 @@ class Channel(StdChannel):
         if (local := self._local(queue)) is not None:
             with connection.inbox.changed:
                 return local.pop() if len(local) else None
+        connection.free_replies(queue)
         connection.flush()
         tasks = connection.topology.work_queue(queue)
         task = tasks.try_take(timeout=self._timeout)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final, Protocol
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 from quorate.ops.integrations.celery.broker.calls import (
     BrokerGone,
@@ -45,6 +45,8 @@ WAKE_SECONDS: Final = 5.0
 ``eta_lead``."""
 
 _connections: Final[WeakSet[ConnectionState]] = WeakSet()
+_reply_readers: Final[WeakValueDictionary[str, ConnectionState]] = WeakValueDictionary()
+"""For each queue of ``rpc://`` results, the connection of its latest consumer."""
 
 
 class OpenChannel(Protocol):
@@ -78,6 +80,9 @@ class ConnectionState:
         """The shared queues that were declared with ``auto_delete``."""
         self.channels: Final[list[OpenChannel]] = []
         self._consumed: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
+        self._replies: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
+        self._draining = 0
+        """How many threads are in :meth:`drain_events`."""
         self._waker: Final = Chore(self._wake, min(max(1.0, options.eta_lead / 2), WAKE_SECONDS))
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
@@ -137,11 +142,30 @@ class ConnectionState:
     def prefetcher(self, queue: str) -> Prefetcher:
         """Returns the supply for a new consumer of a shared queue."""
         supply = Prefetcher(self.cluster, self.inbox, self.outcomes, self.topology.work_queue(queue))
-        if not is_reply_queue(queue):
+        if is_reply_queue(queue):
+            with self.inbox.changed:
+                self._replies[supply] = queue
+            _reply_readers[queue] = self
+        else:
             with self.inbox.changed:
                 self._consumed[supply] = queue
             self._waker.start()
         return supply
+
+    @staticmethod
+    def free_replies(queue: str) -> None:
+        """Lets ``basic_get`` find a queue's ``rpc://`` results. Celery's ``get()`` leaves a consumer behind
+        on another connection, which would keep them from ``ready()``. It pauses until it is drained again."""
+        reader = _reply_readers.get(queue)
+        if reader is None or reader.is_forked:
+            return
+        with reader.inbox.changed:
+            if reader._draining or reader.inbox.is_attached:
+                return
+            for supply, name in list(reader._replies.items()):
+                if name == queue:
+                    supply.pause()
+        reader.flush()
 
     def _wake(self) -> None:
         with self.inbox.changed:
@@ -186,6 +210,10 @@ class ConnectionState:
         self.require_own_process()
         end = None if timeout is None else time.monotonic() + timeout
         try:
+            with self.inbox.changed:
+                self._draining += 1
+                for supply in list(self._replies):
+                    supply.resume()
             while not self.inbox.drain(None if end is None else max(0.0, end - time.monotonic())):
                 if end is not None and time.monotonic() >= end:
                     raise TimeoutError("timed out")
@@ -194,6 +222,9 @@ class ConnectionState:
                 # Not earlier: kombu replaces a closed connection silently, and without its consumers.
                 self._end()
             raise
+        finally:
+            with self.inbox.changed:
+                self._draining -= 1
 
     def close(self) -> None:
         """Closes the channels, and waits until the cluster has their acknowledgements."""

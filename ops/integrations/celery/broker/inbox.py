@@ -70,6 +70,11 @@ class Inbox:
             count = self.changed.wait_for(self._backlog, timeout and min(timeout, threading.TIMEOUT_MAX))
         return sum(self._deliver_one() for _ in range(count)) > 0
 
+    @property
+    def is_attached(self) -> bool:
+        """Whether an event loop delivers the messages."""
+        return self._sockets is not None
+
     def attach(self, hub: Any) -> None:
         """Lets kombu's event loop deliver the messages."""
         with self.changed:

@@ -203,6 +203,7 @@ class Prefetcher:
         self._call: Future[list[Task]] | None = None
         self._room = 0
         """How many more messages the consumer may get, with those in ``_taken``."""
+        self._is_paused = False
 
     def __len__(self) -> int:
         return len(self._taken)
@@ -216,10 +217,24 @@ class Prefetcher:
         self._room = BATCH_MAX if room is None else room
         self._adjust()
 
+    def pause(self) -> None:
+        """Returns what the consumer has not got, and takes nothing until :meth:`resume`."""
+        self._is_paused = True
+        if self._call is not None and self._call.cancel():
+            self._call = None
+        self._adjust()
+
+    def resume(self) -> None:
+        """Ends :meth:`pause`, if it was called."""
+        if self._is_paused:
+            self._is_paused = False
+            self._adjust()
+
     def _adjust(self) -> None:
-        while len(self._taken) > max(self._room, 0):
+        room = 0 if self._is_paused else max(self._room, 0)
+        while len(self._taken) > room:
             self._outcomes.release(self._taken.pop())
-        wanted = min(self._room - len(self._taken), BATCH_MAX)
+        wanted = min(room - len(self._taken), BATCH_MAX)
         if wanted > 0 and self._call is None:
             try:
                 self._call = self._client.submit(self._queue.take_many, wanted)
