@@ -243,8 +243,10 @@ class JobStore(BaseJobStore):
         if last is not None and record["next"] is not None and record["next"] <= last:
             following = job.trigger.get_next_fire_time(last, max(last, datetime.now(UTC)))
             record = self._advanced(job, following)
-            if following is None and _utc(job.next_run_time) != last:
-                text = "Job %r will not run at %s: a job with its id ran later, at %s. Give it another id"
+            if _utc(job.next_run_time) != last:
+                text = (
+                    "Job %r will not run at %s: its id has a later run, at %s. Use a later time or a new id"
+                )
                 self._logger.warning(text, job.id, job.next_run_time, last)
             else:
                 self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)

@@ -402,6 +402,16 @@ def test_a_job_that_will_never_run_under_a_used_id_is_logged(
     assert "Job 'mail' will not run" in caplog.text
 
 
+def test_a_run_that_is_moved_before_the_last_one_is_logged(
+    shop: Shop, caplog: pytest.LogCaptureFixture
+) -> None:
+    scheduler = shop.scheduler()
+    scheduler.add_job(int, "cron", month=1, day=1, id="mail", next_run_time=PAST, coalesce=True)
+    wait_until(lambda: shop.runs)
+    scheduler.modify_job("mail", next_run_time=PAST - timedelta(days=1))
+    assert "Job 'mail' will not run" in caplog.text
+
+
 def test_a_change_does_not_wake_a_scheduler_whose_event_loop_is_closed(shop: Shop) -> None:
     async def started() -> Any:
         scheduler = AsyncIOScheduler(timezone=UTC, jobstores={"default": store})
