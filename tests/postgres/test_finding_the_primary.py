@@ -66,7 +66,7 @@ def test_a_former_primary_is_avoided_even_while_its_successor_is_slow_or_down(pa
         relay.drop()
         with pytest.raises(JournalError):
             port_of(connection)
-        with pytest.raises(JournalError, match="may be a previous primary"):
+        with pytest.raises(JournalError, match=r"may be a previous primary.*then restart this process"):
             port_of(connection)
         relay.heal()
         assert port_of(connection) == present.port

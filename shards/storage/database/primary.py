@@ -259,7 +259,7 @@ def _dial(address: Parameters, known: int, besides: bytes) -> Primary:
         if timeline < known:
             raise JournalError(
                 f"it is on timeline {timeline}, not {known}, and so may be a previous primary; if it was "
-                f"restored or upgraded, stop all processes and run {RECOVER_COMMAND}"
+                f"restored or upgraded, run {RECOVER_COMMAND} once, and then restart this process"
             )
         place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
         return Primary(connection, place, timeline, started)

@@ -100,7 +100,8 @@ class Writer:
         if look.timeline < self.timeline:
             raise JournalError(
                 f"the server is on timeline {look.timeline}, but the journal was on {self.timeline}: it may "
-                f"be a previous primary; if it was restored or upgraded, run {RECOVER_COMMAND}"
+                f"be a previous primary; if it was restored or upgraded, run {RECOVER_COMMAND} once, and "
+                "then restart this process"
             )
         if look.timeline == self.timeline and head.seq < self.acknowledged.seq:
             # Two replicas of one server get the same timeline when each is promoted. If this writer went on
