@@ -5,6 +5,7 @@ Both make a store in a temporary directory, as they do for a Raft node, and copy
 
 from __future__ import annotations
 
+import re
 import secrets
 import time
 from collections.abc import Callable, Iterator
@@ -52,6 +53,8 @@ QUIET_S: Final = 2.0
 _PAUSE_S: Final = 0.01
 _NUMBERS_A_MS: Final = 1 << 14
 """More than one generator or queue hands out."""
+_OVERTAKEN: Final = re.compile(r"does not end with the record|journal\w*_pkey")
+"""The errors of an append behind another writer's, and at the same time as it."""
 
 
 class _Workplace:
@@ -82,6 +85,14 @@ def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
                 f"the disk of {cache.path.parent} has no space left for a temporary copy of the data: free "
                 "some or set TMPDIR to a larger disk, and run the command again"
             ) from None
+        except JournalError as error:
+            if not _OVERTAKEN.search(str(error)):
+                raise
+            raise Failure(
+                f"another `quorate recover`, `quorate snapshot restore` or process has written to the schema "
+                f"{schema} meanwhile: let such a command finish; otherwise stop all processes, and run this "
+                "one again"
+            ) from error
 
 
 def restore(

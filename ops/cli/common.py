@@ -65,7 +65,7 @@ OTHER_LEVELS: Final = "this release knows levels"
 NO_GROUP: Final = "there is no group"
 """How nodes of all releases begin a refusal."""
 SEE_STATUS: Final = "`quorate status` shows the nodes that are up"
-_HINT: Final = "; --wait 30s waits for a cluster that is starting"
+_HINT: Final = "; --wait 30s waits for a cluster that is starting; if a node runs, read its log"
 
 
 @Parameter(group=GLOBAL)

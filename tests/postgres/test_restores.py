@@ -11,6 +11,7 @@ import quorate.testing
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.backups import databases
+from quorate.ops.cli.exits import Failure
 from tests.cluster.test_old_locks import on_sleep
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
@@ -90,6 +91,49 @@ def test_a_restored_dump_serves_only_after_recover_and_then_with_higher_tokens(c
         done("recover", *cluster.place, "--lock-wait=0", stdin="yes\n")
         assert dict(client.map("users").items()) == {"early": 1}
         assert next_token(client) > token
+
+
+@pytest.mark.long("faults")
+def test_a_process_of_a_recovered_copy_does_not_stop_the_original(cluster, server, tmp_path):
+    cache, staging = ("--data", str(tmp_path / "staging")), f"{cluster.schema}_staging"
+    cluster.start(0)
+    done("counter", "add", "visits", "1", url=cluster.url)
+    dump = server.run("pg_dump", *server.as_superuser, "-n", cluster.schema, "app")
+    server.sql(dump.replace(cluster.schema, staging))
+    databases.recover(server.url, staging, lambda: True, lock_wait_s=0)
+    (tmp_path / "copy").mkdir()
+    with a_cluster(server.url, tmp_path / "copy", schema=staging) as copy:
+        copy.start(1, *cache)
+        copy.end(1)
+
+    stray = cluster.launch(1, *cache)
+    cluster.wait_for_log(1, "belongs to its recovered copy")
+    assert stray.process.wait(GUARD_S) == 1
+    cluster.end(1)
+    assert server.sql(f"SELECT name FROM {cluster.schema}.processes") == "p0"
+    assert "no longer active" not in cluster.running[0].said()
+
+    # Beside a silent journal, the same cache may be the witness of a restore.
+    cluster.end(0)
+    cluster.launch(1, *cache)
+    cluster.wait_for_log(1, "p1 belongs to a copy of this database")
+    cluster.end(1)
+    cluster.launch(0)
+    cluster.wait_for_log(0, "delete its rows from the table `processes`")
+    server.sql(f"DELETE FROM {cluster.schema}.processes WHERE name = 'p1'")
+    cluster.wait_for_log(0, "this process is active")
+
+
+@pytest.mark.long("faults")
+def test_a_recovery_that_another_one_overtakes_says_so(cluster, server):
+    def recover(is_confirmed):
+        return databases.recover(server.url, cluster.schema, is_confirmed, lock_wait_s=0)
+
+    cluster.start(0)
+    done("counter", "add", "visits", "1", url=cluster.url)
+    cluster.stop()
+    with pytest.raises(Failure, match="another `quorate recover`"):
+        recover(lambda: recover(lambda: True))
 
 
 @pytest.mark.long("scenarios")

@@ -204,6 +204,21 @@ def test_leases_and_reads_do_not_wait_for_a_long_write(new_stage):
     assert kept.state == LeaseState.CONNECTED
 
 
+@pytest.mark.long("seeds")
+def test_a_large_write_on_a_slow_link_ends_without_a_takeover(new_stage):
+    stage = new_stage()
+    journal = stage.cluster.processes[stage.first]._journal
+    send = journal._send
+
+    def slowly(statement, answer):
+        size = len(getattr(statement.args[0], "body", b""))
+        stage.heap.after(size // 250, lambda: send(statement, answer))  # 2 Mbit/s
+
+    journal._send = slowly
+    stage.call(stage.client(stage.first).value("large").set(bytes(1_000_000)))
+    assert stage.roles(stage.second).takeovers == 0
+
+
 def test_an_append_of_a_long_write_confirms_no_read_that_came_after_it(new_stage):
     stage = new_stage(body_bytes=200)
     counter = stage.client(stage.first).counter("count")

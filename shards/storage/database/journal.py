@@ -136,9 +136,12 @@ def witness(look: Look) -> str:
     """Names a process that has seen more than the journal has; empty if there is none."""
     for report in look.reports:
         if is_ahead(report, look.head):
+            lost = f"the database has lost records that {report.name} has seen, by a failover or a restore"
+            if report.cluster == look.head.cluster:
+                return f"{lost}; if no process sends them again, {RECOVER}"
             return (
-                f"the database has lost records that {report.name} has seen, by a failover or a restore; "
-                f"if no process sends them again, {RECOVER}"
+                f"{lost}, or {report.name} belongs to a copy of this database; if it does, stop it and "
+                f"delete its rows from the table `processes`; otherwise {RECOVER}"
             )
     return ""
 
@@ -149,7 +152,10 @@ def objection(look: Look, is_lossless: bool) -> str:
     if look.head.timeline == UNFINISHED:
         return "`quorate snapshot restore` or `quorate recover` is under way; if it has ended, run it again"
     if look.is_copy:
-        return f"the database was restored from a dump, and lacks all later writes; {RECOVER}"
+        return (
+            "the database was restored from a dump and lacks all later writes, or a tool such as pg_repack "
+            f"has rewritten the journal; in both cases, {RECOVER}"
+        )
     if look.head.timeline != look.timeline and not is_lossless:
         return (
             f"the database went from timeline {look.head.timeline} to {look.timeline}, by a failover or a "

@@ -32,6 +32,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.succession import is_successor
+from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.telemetry.counts import BOUNDS_US, Durations
@@ -101,7 +103,9 @@ class RoleSettings:
     turn_bytes: int = 64 << 20
     slice_bytes: int = SLICE_BYTES
     kept_bytes: int = KEPT_BYTES
-    body_bytes: int = steps.BODY_BYTES
+    body_bytes: int = 256 << 10
+    """A record must commit within ``takeover_ms``, also on a slow link. Otherwise its write fails, and the
+    client's retry stops the next active process as well."""
 
     @property
     def gone_ms(self) -> int:
@@ -320,6 +324,8 @@ class Roles:
     async def _report_or_found(self) -> Look:
         """Reports. The first process creates the journal, with the copy of an empty store."""
         try:
+            if self.look is None and self.follower.seen is not None:
+                await self._check_origin(self.follower.seen.cluster)
             return await self._report()
         except NoJournal as error:
             seen = self.follower.seen
@@ -335,6 +341,27 @@ class Roles:
             Record(seq=1, writer=writer, cluster=cluster, base=1, timeline=1, body=body)
         )
         return await self._report()
+
+    async def _check_origin(self, cluster: bytes) -> None:
+        """Raises :class:`Incompatible` if another process serves a predecessor of the cache's ``cluster``.
+
+        The cache then probably comes from a recovered copy, as for staging, and a report would stop the
+        original. A silent journal may have been restored instead, and needs the report as a witness.
+        """
+        first = await self._journal.look()
+        head, until_ms = first.head, self._clock.monotonic_ms() + self.settings.gone_ms - first.head_age_ms
+        while is_successor(cluster, head.cluster) and head.timeline != UNFINISHED:
+            if head.seq > first.head.seq:
+                raise Incompatible(
+                    f"another process serves cluster {head.cluster.hex()} in this schema, but this process's "
+                    f"cache belongs to its recovered copy {cluster.hex()}: check --database and "
+                    "--database-schema, or start with an empty --data; if this database was restored, stop "
+                    f"all processes and run {RECOVER_COMMAND}"
+                )
+            if self._clock.monotonic_ms() >= until_ms:
+                return
+            await self._host.sleep(RETRY_MS)
+            head = (await self._journal.look()).head
 
     async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
         look, follower, settings = await self._report(), self.follower, self.settings
