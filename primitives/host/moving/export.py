@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from typing import Final
 
 from quorate.primitives.host.context import HostContext
@@ -45,6 +46,8 @@ from quorate.primitives.wire.records import U16, U64
 
 ROWS_A_CHUNK: Final = 4000
 """The rows that one call looks at."""
+_ROW_BYTES: Final = 1024
+"""A row that is read and not sent counts once more for each so many bytes."""
 ACTIVATION: Final = struct.Struct(">16sQQI")
 """The hash of all chunks, the source's revision, the number of its timers, and the number of slots with the
 source's level in the upper byte. A :data:`SLOT_TIME` for each slot follows, then the numbers of sessions that
@@ -76,6 +79,7 @@ class SlotExport:
         "attempt",
         "chunks",
         "move",
+        "sent",
         "slots",
     )
 
@@ -96,6 +100,8 @@ class SlotExport:
         """The slots with their present epochs."""
         self.chunks = 0
         """The number of bodies that :meth:`stage` has returned."""
+        self.sent = 0
+        """How many rows and removed ranges they held."""
         self._rows: Final = rows
         self._slots: Final = owned
         self._context: Final = context
@@ -127,6 +133,11 @@ class SlotExport:
         return len(self._to_copy) + len(self._drops) + len(self._dirty) + sessions
 
     @property
+    def is_scanned(self) -> bool:
+        """Whether the first pass over the slots is finished."""
+        return not self._to_copy
+
+    @property
     def is_complete(self) -> bool:
         """Whether the slots are frozen, and :meth:`stage` has returned everything."""
         return self._sessions is not None and not self.left
@@ -140,6 +151,7 @@ class SlotExport:
         for part in self._changes():
             if part:
                 parts.append(part)
+                self.sent += 1
                 size += len(part)
                 if size >= bytes_max:
                     break
@@ -161,10 +173,9 @@ class SlotExport:
                 return
         while self._drops:
             yield encode_change(DROP, *self._drops.pop(0))
-        while self._dirty and looked_at < ROWS_A_CHUNK:
-            key = next(iter(self._dirty))
+        # Not one key at a time: to find its first key, a dict passes all that were deleted before it.
+        for key in list(islice(self._dirty, ROWS_A_CHUNK - looked_at)):
             del self._dirty[key]
-            looked_at += 1
             yield self._current(key)
         # Sessions go last: until the freeze, any session may begin to use the slots. Their deduplication
         # tables are rows of the slots, and were copied above.
@@ -176,7 +187,8 @@ class SlotExport:
             yield self._session(self._sessions.pop())
 
     def _copy(self, count: int) -> Iterator[bytes]:
-        """Copies up to ``count`` rows of the first range."""
+        """Copies up to ``count`` rows of the first range. It leaves out those that have changed, which
+        follow anyway. Otherwise it would never reach the end of a table that grows faster than it is sent."""
         start, end = self._to_copy[0]
         is_timer = start.startswith(_TIMERS)
         for key, row in self._rows.scan(start, end):
@@ -184,15 +196,21 @@ class SlotExport:
                 return
             count -= 1
             self._to_copy[0] = key + b"\0", end
-            if not is_timer:
-                yield encode_change(PUT, key, row)
-            else:
+            target_key = key
+            if is_timer:
                 handle, slot = key[len(_TIMERS) :], timer_slot(row)
-                if slot in self._original:
-                    self._timers[handle] = slot
-                    yield encode_change(PUT, _timer_key(slot, handle), row)
-                else:
+                if slot not in self._original:
                     yield b""
+                    continue
+                self._timers[handle] = slot
+                target_key = _timer_key(slot, handle)
+            if target_key in self._dirty:
+                weight = len(row) // _ROW_BYTES
+                count -= weight
+                for _ in range(1 + weight):
+                    yield b""
+            else:
+                yield encode_change(PUT, target_key, row)
         if count > 0:
             self._to_copy.pop(0)
 

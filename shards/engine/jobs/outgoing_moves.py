@@ -55,7 +55,10 @@ from quorate.shards.replica.system.state import ClusterState, SlotMove
 
 CHUNK_BYTES: Final = 32 << 10
 CHUNKS_MAX: Final = 4
-"""Chunks under way while the group serves the slots."""
+"""Chunks under way while the copy is paced."""
+FAST_CHUNKS_MAX: Final = 16
+"""Chunks under way while it catches up with writers. Fewer than ``FROZEN_CHUNKS_MAX``, because those under
+way at the freeze keep their places."""
 FROZEN_CHUNKS_MAX: Final = 32
 """Chunks under way once the slots are frozen."""
 FREEZE_ROWS: Final = 256
@@ -185,6 +188,11 @@ class OutgoingMove:
         """Whether the activation is under way."""
         self._is_copied_once = False
         """Whether all rows were copied once."""
+        self._lap_rows = 0
+        """The rows of the present *lap*, or 0 during the first pass. A lap sends what changed during the
+        previous one."""
+        self._lap_end = 0
+        """The export's count of sent rows at which that lap ends."""
         self._freeze_rows = FREEZE_ROWS
         self._flush: Index | None = None
         """The entry up to which the state must be written before the slots freeze."""
@@ -310,6 +318,7 @@ class OutgoingMove:
         self._unacknowledged.clear()
         self._repeats = self._activates = self._is_copied_once = False
         self._freeze_rows, self._flush = FREEZE_ROWS, None
+        self._lap_rows = self._lap_end = 0
         self._export = self._driver.applier.moves.export(self.id, self.attempt, self._epochs)
         return self._export
 
@@ -324,7 +333,16 @@ class OutgoingMove:
                 self._freeze(now_ms)
                 return
             self._freeze_rows *= 2  # Otherwise steady writes could put off the freeze for ever.
+        if self._is_lap_sent(export) and not self._unacknowledged:
+            # If a lap at full speed gains less than a quarter on the writers, only the freeze stops them.
+            is_last = export.left <= FREEZE_ROWS or export.left * 4 > self._lap_rows * 3
+            if is_last and self._may_freeze(now_ms):
+                self._freeze(now_ms)
+                return
+            self._begin_lap(export)
         self._stage(now_ms, export)
+        if export.is_scanned and not self._lap_rows:
+            self._begin_lap(export)
         self._is_copied_once = self._is_copied_once or not export.left
         if self._is_copied_once and not self._unacknowledged and not self._may_freeze(now_ms):
             self._flush, self._freeze_rows = None, FREEZE_ROWS
@@ -334,6 +352,14 @@ class OutgoingMove:
                 self._flush = applying.applied
                 applying.flush_soon()
             self._continue()
+
+    def _begin_lap(self, export: SlotExport) -> None:
+        self._lap_rows = max(export.left, FREEZE_ROWS)
+        self._lap_end = export.sent + self._lap_rows
+
+    def _is_lap_sent(self, export: SlotExport) -> bool:
+        """Whether the copy waits for the target to acknowledge a lap, and so to show that it is there."""
+        return self.phase == Phase.COPY and self._lap_rows > 0 and export.sent >= self._lap_end
 
     def _may_freeze(self, now_ms: int) -> bool:
         """Whether no other slots of the source are frozen, and clients have renewed their leases since."""
@@ -353,9 +379,13 @@ class OutgoingMove:
                     self._send(number, self.target, record)
             return
         is_frozen = self.phase == Phase.FINISH
-        chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX
-        # Clients wait for frozen slots, so the rate limit no longer applies.
-        while len(self._unacknowledged) < chunks_max and (is_frozen or now_ms >= self._sender.free_ms):
+        # Only the first pass is paced, and only while it keeps up with the writers: what it leaves behind
+        # lengthens the pause.
+        is_paced = not is_frozen and not self._lap_rows and export.left <= export.sent + FREEZE_ROWS
+        chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX if is_paced else FAST_CHUNKS_MAX
+        while len(self._unacknowledged) < chunks_max and not self._is_lap_sent(export):
+            if is_paced and now_ms < self._sender.free_ms:
+                return
             number = export.chunks
             body = export.stage(CHUNK_BYTES)
             if body is None:
@@ -364,7 +394,8 @@ class OutgoingMove:
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
             self._unacknowledged[number] = record
-            self._sender.spend(now_ms, len(record))
+            if is_paced:
+                self._sender.spend(now_ms, len(record))
             self._send(number, self.target, record)
 
     def _freeze(self, now_ms: int) -> None:
@@ -476,6 +507,7 @@ class OutgoingMove:
         if self.phase == Phase.FREEZE:  # It was not logged, unless the leadership is lost.
             self._driver.intake.resume(self.id, self._outbox)
             self._enter(Phase.COPY)
+            self._repeats = True  # The answers to chunks under way at the freeze were ignored.
         elif chunk == _ACTIVATION:
             self._activates = False
         elif self.phase in (Phase.COPY, Phase.FINISH):

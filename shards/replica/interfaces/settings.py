@@ -80,7 +80,7 @@ class EngineSettings:
     snapshot_silence_ms: int = 15_000
     """A snapshot without progress is given up after this time; a refused one is tried again after it."""
     move_bytes_a_second: int = 4 << 20
-    """Rate at which a node copies slots to other groups, together, while they are served."""
+    """Rate at which a node copies slots to other groups, together, unless it must catch up with writes."""
     balance_interval_ms: int = 1000
     """A node transfers at most one leadership in this time."""
     balance_up_ms: int = 5000

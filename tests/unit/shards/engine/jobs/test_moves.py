@@ -10,6 +10,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.types.map.machine import QueryOp as MapQuery
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import Answer, Close, Query, Read, Type, encode_close, encode_query
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
@@ -189,6 +191,32 @@ def test_no_call_waits_long_while_its_slot_moves_under_load() -> None:
     assert max(filling.longest_ms, counting.longest_ms) < 100
     assert "they paused for" in stage.notes[-1]
     filling.check()
+    stage.check_replicas()
+
+
+@pytest.mark.parametrize(
+    "puts", [2, pytest.param(40, marks=pytest.mark.long("scenarios"))], ids=["paced", "at-full-speed"]
+)
+def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(puts: int) -> None:
+    stage = Stage()
+    (slot,) = stage.slots_of(A, 1)
+    filling = Filling(stage, slot)
+    keys: list[bytes] = []
+
+    def append() -> None:
+        for _ in range(puts):
+            keys.append(b"\x00%08d" % len(keys))
+            filling.send(MapOp.PUT, keys[-1], body=keys[-1] * 4000)
+        filling.finish(filling.sequence)
+
+    append()
+    stage.begin_move(A, B, [slot])
+    while stage.state.shard_map.group(filling.slot) != B:
+        assert len(keys) < 400 + 40 * puts, "the move does not end"
+        append()
+    stage.finish_moves()
+    for key in keys[::7]:
+        assert filling.ask(MapQuery.GET, key).result.endswith(key * 4000)
     stage.check_replicas()
 
 
