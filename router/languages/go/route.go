@@ -104,6 +104,10 @@ func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context
 	bearer, transport := []byte(r.bearer), insecure.NewCredentials()
 	if r.bearer == "" && r.bearerFile != "" {
 		bearer, err = readFile(r.bearerFile)
+		if err == nil && r.isDirect && strings.TrimSpace(string(bearer)) == "" {
+			// Without a token, the client would act as the user of its certificate.
+			return nil, nil, invalid("%s is empty: `quorate token create` makes a token", r.bearerFile)
+		}
 	}
 	if err == nil && r.hasTLS {
 		transport, err = r.readTLS()

@@ -99,6 +99,10 @@ final class Endpoints {
             String address = child == null ? addresses.get(0) : child.address();
             String shown = secret != null || secretFile == null
                 ? secret : new String(Tls.read(secretFile), UTF_8).strip();
+            if (isDirect && "".equals(shown)) {
+                throw QuorateException.invalid(
+                    secretFile + " is empty: `quorate token create` makes a token");
+            }
             boolean isUnix = address.startsWith(Channels.UNIX);
             if (shown != null && !hasTls && !isUnix) checkPrivate(address);
             var channel = channels(threads, isUnix).open(address, credentials());
