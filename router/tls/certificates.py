@@ -171,10 +171,15 @@ class Credentials:
         return any(is_listed(one, self.revoked) for one in certificate.intermediates)
 
 
+def verified_chain(tls: Any) -> list[bytes]:
+    """The other end's certificate and the CAs above it, up to a trusted one, in DER format."""
+    verified = tls._sslobj.get_verified_chain()  # It is public from Python 3.13 on.
+    return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in verified]
+
+
 def _intermediates_of(tls: Any) -> frozenset[Origin]:
     """The intermediate CAs above the other end's certificate. Raises ValueError."""
-    verified = tls._sslobj.get_verified_chain()  # It is public from Python 3.13 on.
-    chain = [Certificate(ssl.PEM_cert_to_DER_cert(raw.public_bytes())) for raw in verified]
+    chain = [Certificate(encoded) for encoded in verified_chain(tls)]
     found = {one.origin() for one in chain[1:-1]}
     if chain[-1].names_as_issuer(chain[-1]):
         return frozenset(found)
@@ -305,6 +310,8 @@ _ALERTS: Final = {
 }
 """By the alert that the other end sent, without its prefix."""
 REVOKED: Final = "the certificate was revoked; create a new one with `quorate cert`"
+NODE_REVOKED: Final = "the node's certificate was revoked; give it a new one from `quorate cert node`"
+"""What the end that dials says of the other. It hears :data:`REVOKED` about its own."""
 _EXPIRED: Final = 10
 _NOT_YET_VALID: Final = 9
 _UNKNOWN_ISSUERS: Final = (2, 18, 19, 20, 21)

@@ -10,7 +10,7 @@ import ssl
 from typing import Final
 
 from quorate.router.tls import IS_PLAIN, NotTls, TlsFailed
-from quorate.router.tls.certificates import REVOKED, Credentials, explain
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain, verified_chain
 from quorate.router.tls.x509 import Certificate
 
 HANDSHAKE_BYTES_MAX: Final = 64 * 1024
@@ -36,6 +36,7 @@ class TlsSession:
         "_host",
         "_incoming",
         "_is_known",
+        "_loaded",
         "_outgoing",
         "_received",
         "_tls",
@@ -56,6 +57,8 @@ class TlsSession:
         was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
         that, too. Then its token must be checked. ``is_for_etcd``: it has dialled the etcd API."""
         self._credentials: Final = credentials
+        self._loaded: Final = credentials.dialling
+        """Stands for this end's files as they were at the handshake."""
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
         self._incoming: Final = ssl.MemoryBIO()
@@ -166,7 +169,26 @@ class TlsSession:
     @property
     def objection(self) -> str:
         """Why the other end's certificate will not do, although it is valid; empty if it will."""
-        return REVOKED if self.is_revoked else self._fault
+        if self.is_revoked:
+            return REVOKED if self._host is None else NODE_REVOKED
+        return self._fault
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether this end has loaded other files since the handshake began."""
+        return self._loaded is not self._credentials.dialling
+
+    def chain(self) -> list[bytes]:
+        """The certificate that the other end has shown, and the CAs above it, in DER format."""
+        return verified_chain(self._tls)
+
+    def has_lost(self, authority: bytes) -> bool:
+        """Whether this CA, in DER format, has left this end's file since the handshake."""
+        return (
+            self.is_outdated
+            and authority in self._loaded.get_ca_certs(binary_form=True)
+            and authority not in self._credentials.dialling.get_ca_certs(binary_form=True)
+        )
 
     def _read_certificate(self) -> None:
         try:

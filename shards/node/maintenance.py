@@ -25,7 +25,12 @@ from quorate.shards.replica.system.access import expiries
 from quorate.shards.replica.system.quotas import quotas
 from quorate.shards.runtime.peers.mux import Mux
 from quorate.shards.runtime.process.audit_file import AuditFile
-from quorate.shards.runtime.process.certificate import CannotReplace, naming_warning, usage_warning
+from quorate.shards.runtime.process.certificate import (
+    CannotReplace,
+    naming_warning,
+    revocation_warning,
+    usage_warning,
+)
 from quorate.shards.runtime.process.certificate_expiry import certificate_ends, end_warnings, first_ends
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.shards.storage.store.space import DiskSpace
@@ -159,8 +164,9 @@ async def follow_files(
     credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
 ) -> None:
     """Takes new certificates when their files change, and lets the ``ports`` close connections whose
-    certificates were revoked. Warns every day of those that end soon, lack client authentication, or do not
-    name ``hosts``, the addresses that others use for this node. ``news`` always has the latest warnings."""
+    certificates were revoked. Warns every day of those that are revoked, end soon, lack client
+    authentication, or do not name ``hosts``, the addresses that others use for this node. ``news`` always has
+    the latest warnings."""
     remind_at, reminders, objection = trio.current_time(), list[str](), ""
 
     def refused(reason: str) -> None:
@@ -178,7 +184,8 @@ async def follow_files(
             if trio.current_time() >= remind_at:
                 remind_at += REMIND_S
                 files = credentials.files
-                ends, flaws = certificate_ends(files), (naming_warning(files, hosts), usage_warning(files))
+                ends = certificate_ends(files)
+                flaws = revocation_warning(files), naming_warning(files, hosts), usage_warning(files)
                 reminders = end_warnings(ends) + [flaw for flaw in flaws if flaw is not None]
                 news.first_ends.clear()
                 news.first_ends.update(first_ends(ends))

@@ -11,6 +11,9 @@ changed tells it to the peers that should dial it.
 A node sends PING on a connection that is otherwise quiet, and closes one on which nothing has arrived for
 several beats: the peer has stopped or is unreachable. Beats are counted, not timed, so that a pause of this
 process does not look like silence of its peers.
+
+With TLS, a node probes its peers when its files change, so that both know the certificates now in use
+(``proof.py``). It closes a connection whose certificate is revoked, has expired, or has lost its CA.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, Network, NetworkStream, Poller, Transfer, host_of
 from quorate.router.links.tlslink import TlsTransfer, accept_secured, dial_secured
 from quorate.router.tls import CLOSED_EARLY, TlsFailed
-from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials
 from quorate.router.tls.tlssession import TlsSession
 from quorate.router.tls.x509 import Certificate
 from quorate.shards.engine.access.audit import SHOWN_CHARS_MAX, Audit, Caller, NoAudit, Outcome
@@ -65,6 +68,7 @@ from quorate.shards.runtime.peers.membership import (
     decode_request,
     encode_admission,
 )
+from quorate.shards.runtime.peers.proof import Proof
 from quorate.shards.runtime.peers.queue import QueueStatistics
 from quorate.shards.runtime.process.certificate import objection_to_peer
 from quorate.shards.runtime.process.config import Address, address_text, text_address
@@ -101,12 +105,15 @@ class MuxTiming:
     pause_s_max: float = 1.0
     """Pause between attempts to connect, shortened at random by up to half."""
     probe_s: float = 2.0
-    """Before the cluster has formed: pause between probes of nodes that should have dialled this one."""
+    """Before the cluster has formed: pause between probes of nodes that should have dialled this one. Also
+    between those that ask a connected peer for its certificate."""
     missing_s: float = 5.0
     """After it has formed, or at a later start: time until the first such probe. The pauses double."""
     missing_s_max: float = 60.0
     beat_s: float = 0.5
     silent_beats_max: int = 5
+    lapsed_beats_max: int = 10
+    """A peer whose certificate is not valid any more has so long to show another."""
 
 
 class _Displaced(Exception):
@@ -196,6 +203,8 @@ class Mux:
         """The host of each connection that is in its handshake, the oldest first."""
         self._secured: Final[dict[SocketLink, TlsSession]] = {}
         """The TLS connection below each link."""
+        self._proofs: Final[dict[SocketLink, Proof]] = {}
+        """For each of them that is up."""
         self._hosts: Final[dict[SocketLink, str]] = {}
         """The host at the other end of each connection that is up."""
         self._got_statement: set[SocketLink] = set()
@@ -230,8 +239,9 @@ class Mux:
     def drop_revoked(self) -> None:
         """Closes the connections whose certificates were revoked meanwhile."""
         for link, session in list(self._secured.items()):
-            if session.is_revoked:
-                log.warning("peer connection closed", reason=REVOKED)
+            proof = self._proofs.get(link)
+            if session.is_revoked or (proof is not None and proof.session.is_revoked):
+                log.warning("peer connection closed", reason=NODE_REVOKED)
                 link.close()
 
     def refuse(self, name: str, refusal: Refusal) -> None:
@@ -294,6 +304,43 @@ class Mux:
                     with Contained(_WHAT, peer.link.close):
                         peer.retime(self.patience)
                         peer.beat(round(self._timing.silent_beats_max * self.patience))
+                        self._review(peer, nursery)
+
+    def _review(self, peer: PeerLink, nursery: trio.Nursery) -> None:
+        """Asks a peer for its certificate if that is due, and gives up one that shows no valid one."""
+        proof = self._proofs.get(peer.link)
+        if proof is None:
+            return
+        lapse = proof.lapse
+        proof.lapsed_beats = proof.lapsed_beats + 1 if lapse else 0
+        if proof.lapsed_beats > self._timing.lapsed_beats_max:
+            self._distrust(peer, lapse)
+        elif proof.is_due and not proof.is_probing:
+            proof.is_probing = True
+            nursery.start_soon(keep_running, f"probing {peer.name}", self._ask_for_proof, peer.name, proof)
+
+    async def _ask_for_proof(self, name: str, proof: Proof) -> None:
+        await self._dial(name, Purpose.PROBE)
+        if proof.is_due:
+            await trio.sleep(self._timing.probe_s)
+        proof.is_probing = False
+
+    def _take_proof(self, probe: SocketLink, theirs: Hello) -> None:
+        """Lets a probe's certificate count for the connection to the same process."""
+        peer, session = self._connected.get(theirs.name), self._secured.get(probe)
+        proof = None if peer is None else self._proofs.get(peer.link)
+        if proof is not None and session is not None and proof.boot_id == theirs.boot_id:
+            proof.take(session)
+
+    def _end_if_revoked(self, name: str, reason: str | None) -> None:
+        """Ends the connection to a peer if a probe has failed because either node is revoked."""
+        if reason in (REVOKED, NODE_REVOKED) and name in self._connected:
+            self._distrust(self._connected[name], reason)
+
+    @staticmethod
+    def _distrust(peer: PeerLink, reason: str) -> None:
+        log.warning("peer connection closed", peer=peer.name, reason=reason)
+        peer.end(reason)
 
     @trio.lowlevel.enable_ki_protection
     async def _accept(self, stream: Any) -> None:
@@ -397,6 +444,7 @@ class Mux:
                 )
             except OSError as error:
                 reason = plain_reason(error)
+                self._end_if_revoked(name, error.strerror)
         if found is None:
             self._log_once(name, f"cannot reach {name} at {address_text(address)}: {reason}")
         elif await self._connection(*found, name, purpose):
@@ -444,6 +492,7 @@ class Mux:
         finally:
             self._got_statement.discard(link)
             self._secured.pop(link, None)
+            self._proofs.pop(link, None)
             self._hosts.pop(link, None)
             link.close()
         return was_up
@@ -466,6 +515,8 @@ class Mux:
             elif refused.refusal.text == FORM_REFUSED:
                 self._refused_form.add(host)
                 return
+            else:
+                self._end_if_revoked(host, refused.refusal.text)
             self._log_once(host, str(refused))
 
     async def _shake_hands(
@@ -494,6 +545,8 @@ class Mux:
                 self._owner.check(theirs, statement)
             if not dialled:
                 self._learn_address(statement)
+            if Purpose.PROBE in (purpose, theirs.purpose):
+                self._take_proof(link, theirs)
             frames.allow(PEER_FRAME_BYTES_MAX)
             if purpose == Purpose.PROBE:
                 with suppress(LinkLost):  # If the other node accepts, it closes the connection.
@@ -576,6 +629,8 @@ class Mux:
         name = hello.name
         is_paced = bool(hello.features & Feature.PACING)
         peer = PeerLink(name, link, self._owner.peer_congested, is_paced=is_paced)
+        if link in self._secured:
+            self._proofs[link] = Proof(self._secured[link], hello.boot_id)
         older = self._connected.get(name)
         if older is not None:
             older.end("a newer connection has replaced this one")
@@ -625,7 +680,10 @@ class Mux:
         if text not in last:
             if len(self._logged) >= _LOGGED_MAX:
                 self._logged.clear()
-            log.warning("peer not connected", peer=host, reason=text)
+            if host in self._connected:
+                log.warning("peer connected, but a new connection fails", peer=host, reason=text)
+            else:
+                log.warning("peer not connected", peer=host, reason=text)
         others = [known for known in last if known != text]
         self._logged[host] = (text, *others[: ADDRESSES_MAX - 1])
 

@@ -8,10 +8,13 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from quorate.router.addresses import numeric_address
+from quorate.router.tls import TlsFailed
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls, explain, read_certificates
+from quorate.router.tls.tlssession import TlsSession
 from quorate.router.tls.x509 import Certificate
 
 T = TypeVar("T")
@@ -97,6 +100,23 @@ def usage_warning(files: Tls) -> str | None:
     except CertificateError:
         return None  # The files have changed since they were loaded. Credentials.refresh reports that.
     return f"{_path(files)}: {fault}" if grade == _NODES_REFUSE else None
+
+
+def revocation_warning(files: Tls) -> str | None:
+    """The warning for a certificate that the node's own CA file revokes; None for any other."""
+    if not _can_be_read_again(files):
+        return None
+    try:
+        own = Credentials(files)
+    except CertificateError:
+        return None  # As in usage_warning.
+    own.dialling.check_hostname = False
+    client, server = TlsSession(own, "localhost"), TlsSession(own, None)
+    with suppress(TlsFailed):  # A revocation fails it, too. Other faults have their own warnings.
+        client.advance(server.advance(client.advance(b"")))
+    if not client.is_revoked:
+        return None
+    return f"{_path(files)} is revoked, so nodes and clients refuse it; create one with `quorate cert node`"
 
 
 def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.router.tls import TlsFailed
-from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials
 from quorate.router.tls.tlssession import TlsSession
 from tests.helpers.pki import CLIENT, SERVER, Signed
 
@@ -27,7 +27,8 @@ def objection(request, tmp_path):
         try:
             server.advance(client.advance(server.advance(client.advance(b""))))
         except TlsFailed as error:
-            return error.strerror
+            assert error.strerror != REVOKED  # The end that dials hears that about its own.
+            return REVOKED if error.strerror == NODE_REVOKED else error.strerror
         assert end.is_open
         return end.objection
 

@@ -13,6 +13,7 @@ import trio
 import trio.testing
 
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.tls.certificates import Credentials
 from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, frame, section, sections
@@ -121,6 +122,7 @@ class Place:
     def __init__(self, name: str, cluster: dict[str, Address], timing: MuxTiming) -> None:
         self.name, self.cluster, self.timing = name, cluster, timing
         self.boots = 0
+        self.credentials: Credentials | None = None
         self.owner: Owner
         self.mux: Mux
 
@@ -130,7 +132,9 @@ class Place:
         boot_id = f"{self.name}{self.boots}".encode().ljust(16)
         self.owner = Owner(self.name, self.cluster, boot_id)
         self.owner.formed = formed
-        self.mux = Mux(self.name, self.cluster, self.owner, random.Random(1), self.timing)
+        self.mux = Mux(
+            self.name, self.cluster, self.owner, random.Random(1), self.timing, credentials=self.credentials
+        )
         listeners = await trio.open_tcp_listeners(self.cluster[self.name][1], host="127.0.0.1")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.mux.run, listeners)

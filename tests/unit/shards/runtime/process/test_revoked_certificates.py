@@ -103,7 +103,7 @@ async def test_who_dials_refuses_a_revoked_node(certs: Path) -> None:
             stream, _ = await dial_secured(dial, SYSTEM, Credentials(former), host)
             stream.socket.close()
             await trio.to_thread.run_sync(revoke, certs, "n1")
-            with pytest.raises(OSError, match="the certificate was revoked"):
+            with pytest.raises(OSError, match="the node's certificate was revoked"):
                 await dial_secured(dial, SYSTEM, Credentials(files(certs, "alice")), host)
 
 
