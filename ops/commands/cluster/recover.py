@@ -261,7 +261,7 @@ def _recover_database(url: str, schema: str, *, yes: bool, lock_wait_s: float | 
     if not databases.recover(url, schema, is_confirmed, lock_wait_s=lock_wait_s):
         notice("nothing was changed")
         return FAILED
-    notice(f"the cluster in the schema {schema} is recovered; its processes go on, or can be started")
+    notice(f"the cluster in the schema {schema} is recovered; start its processes, and restart any that wait")
     return DONE
 
 

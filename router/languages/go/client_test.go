@@ -259,3 +259,12 @@ func TestAFailedServiceEndsGrantsAndWritesButNoWatch(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEmptyTokenFileIsRefused(t *testing.T) {
+	var r route
+	file := t.TempDir() + "/token"
+	is(t, os.WriteFile(file, []byte("\n"), 0o600), nil)
+	is(t, r.parse("quorate+grpc://127.0.0.1:1?token_file="+file), nil)
+	_, _, err := r.dial(t.Context())
+	is(t, err, ErrInvalidArgument)
+}
