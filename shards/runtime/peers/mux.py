@@ -13,7 +13,7 @@ several beats: the peer has stopped or is unreachable. Beats are counted, not ti
 process does not look like silence of its peers.
 
 With TLS, a node probes its peers when its files change, so that both know the certificates now in use
-(``proof.py``). It closes a connection whose certificate is revoked, has expired, or has lost its CA.
+(``proof.py``). It closes a connection whose certificate is revoked or has lost its CA.
 """
 
 from __future__ import annotations

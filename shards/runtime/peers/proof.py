@@ -7,12 +7,9 @@ shown there count for the first from then on.
 
 from __future__ import annotations
 
-import math
-import time
 from typing import Final
 
 from quorate.router.tls.tlssession import TlsSession
-from quorate.router.tls.x509 import Certificate
 
 
 class Proof:
@@ -27,16 +24,13 @@ class Proof:
 
     def take(self, session: TlsSession) -> None:
         """Takes a newer handshake with the same process."""
-        chain = session.chain()
         self.session = session
-        self._authority = chain[-1]
-        self._ends_s = min(map(_end_s, chain))
+        self._authority = session.chain()[-1]
 
     @property
     def lapse(self) -> str:
-        """Why the certificate is not valid any more; empty while it is."""
-        if time.time() > self._ends_s:
-            return "its certificate has expired, or that of its CA; create a new one with `quorate cert`"
+        """Why the certificate is not trusted any more; empty while it is. Its expiry does not count: a missed
+        renewal would end all connections at once, and with them all locks."""
         if self.session.has_lost(self._authority):
             return "the CA of its certificate was removed (tls-ca); create a new one with `quorate cert`"
         return ""
@@ -45,10 +39,3 @@ class Proof:
     def is_due(self) -> bool:
         """Whether the nodes should shake hands again."""
         return self.session.is_outdated or bool(self.lapse)
-
-
-def _end_s(encoded: bytes) -> float:
-    try:
-        return Certificate(encoded).expires().timestamp()
-    except ValueError:
-        return math.inf  # OpenSSL has accepted it, and reads more forms of dates.

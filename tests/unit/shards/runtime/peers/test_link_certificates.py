@@ -1,22 +1,18 @@
-"""A connection between nodes lasts through renewals, and ends when its peer has no valid certificate."""
+"""A connection between nodes lasts through renewals, and ends when its peer has no trusted certificate."""
 
-import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 import trio
 
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.runtime.peers import proof
 from quorate.shards.runtime.process.certificate import revocation_warning
 from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.runtime.peers.test_mux_connections import QUICK, places
 
 BOTH = SERVER, CLIENT
-DAY_S = 86400
 
 
 class Pair:
@@ -25,7 +21,7 @@ class Pair:
     def __init__(self, path, changing, judging):
         self.path, self.changing, self.judging = path, changing, judging
         self.ca = Signed("ca")
-        self.shown = {changing: Signed("one", self.ca, BOTH, serial=2, days=9)}
+        self.shown = {changing: Signed("one", self.ca, BOTH, serial=2)}
         self.shown[judging] = Signed("other", self.ca, BOTH, serial=3)
         for place, shown in self.shown.items():
             place.credentials = Credentials(shown.save(path / place.name, self.ca.pem), is_of_node=True)
@@ -105,12 +101,6 @@ async def test_a_connection_ends_when_the_ca_of_its_peer_is_removed(connected):
         new = Signed("new")
         pair.load(pair.changing, pair.ca.pem + new.pem)
         pair.load(pair.judging, new.pem, Signed("other", new, BOTH, serial=7))
-        await pair.parted()
-
-
-async def test_a_connection_ends_when_the_certificate_of_its_peer_expires(connected, monkeypatch):
-    async with connected(lapsed_beats_max=2) as pair:
-        monkeypatch.setattr(proof, "time", SimpleNamespace(time=lambda: time.time() + 10 * DAY_S))
         await pair.parted()
 
 
