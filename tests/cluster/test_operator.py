@@ -21,7 +21,7 @@ PLANTED = {
         "--real --founders 1 --steps lose-disk --count 3 --seeds 0-7",
         "has no leader|have no leader",
         [
-            (HEALTH, "if is_stuck\n", "if False\n"),
+            (HEALTH, "if copies.is_stuck\n", "if False\n"),
             (HEALTH, "if _has_lost_its_name(node)\n", "if False\n"),
             ("shards/engine/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
             ("shards/runtime/peers/membership.py", "if not needy:", "if True:"),

@@ -122,6 +122,7 @@ class GrpcCaller(Caller):
         def send(method, request):
             self._api.receive(self._api.grpc.replies[self._begin(method, request)])
 
+        self.read()  # The node closes a connection without a login, and the requests take long to build.
         own = message("Client.Transact", "Request")(target={"session": self._api.session}).SerializeToString()
         steps = own
         for _ in range(DEPTH):
