@@ -44,18 +44,20 @@ async def withdraw(
     """Runs an operation that may take away the caller's own right to administer, and returns its answer.
 
     The nodes cut a caller off as soon as they apply the change, which is before they answer. If the change
-    concerns the caller, that refusal proves that it has worked. ``own_answer`` returns the answer for this
-    case, or None if the change concerns another user.
+    concerns the caller, that refusal proves that it has worked. The client may also repeat the request at a
+    node that lags, and hear that nothing is left to remove. ``own_answer`` returns the answer for both cases,
+    or None if the change concerns another user.
     """
     async with changing(common) as client:
-        own = own_answer(await access_summary(partial(administer, client)))
+        access = await access_summary(partial(administer, client))
+        own = own_answer(access)
         try:
             answer: Row = await administer(client, operation, *arguments)
         except PermissionDenied:
             if own is None:
                 raise
             return own
-    return answer
+    return own if own is not None and access["on"] else answer
 
 
 def _if_own(name: str, answer: Row, access: AccessPage) -> Row | None:
