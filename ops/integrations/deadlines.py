@@ -95,6 +95,7 @@ def alive(large: LargeMap, found: Mapping[Any, Any], *, timeout: float) -> dict[
         own = notes.get(key, _NO_NOTE)
         if _deadline(stored, own) > time.time():
             kept[key] = stored
+        # The note or stamp may be void. Only the whole entry tells, which costs a round trip.
         elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(entry, own):
             kept[key] = entry.value
     return kept

@@ -1,6 +1,5 @@
 """Real processes lose nothing and serve nothing outdated when they freeze, or when their database fails."""
 
-import os
 import shutil
 import signal
 import subprocess
@@ -17,6 +16,7 @@ from tests.compat.small_client import MAP_TYPE, SmallClient
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.small_disks import NEEDS_ROOT, a_disk, fill
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -153,33 +153,17 @@ def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(t
             assert next_token(client) > token
 
 
-@contextmanager
-def a_small_disk(server):
-    disk, owner = server.folder / "disk", server.data.stat()
-    disk.mkdir(exist_ok=True)
-    options = f"size=48m,uid={owner.st_uid},gid={owner.st_gid},mode=700"
-    made = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", options, "tmpfs", disk], check=False, capture_output=True, text=True
-    )
-    if made.returncode:
-        pytest.skip(f"this computer mounts no tmpfs: {made.stderr}")
-    try:
-        yield disk
-    finally:
-        subprocess.run(["umount", "--lazy", disk], check=True)
-
-
 @pytest.mark.long("faults")
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk")
+@NEEDS_ROOT
 @pytest.mark.parametrize(("on_it", "ends"), [({0}, 0), ({1}, 1), ({0, 1}, 1)], ids=str)
 def test_a_process_whose_cache_has_no_space_ends_if_another_one_can_serve(cluster, server, on_it, ends):
-    with a_small_disk(server) as disk, ExitStack() as stack:
+    with a_disk(cluster.folder / "disk", 48) as disk, ExitStack() as stack:
         stack.callback(cluster.stop)
         for number in range(2):
             cluster.start(number, "--data", str((disk if number in on_it else cluster.folder) / f"c{number}"))
         client = stack.enter_context(connect(cluster))
         client.counter("visits").add(1)
-        (disk / "filling").write_bytes(bytes(shutil.disk_usage(disk).free - (8 << 20)))
+        fill(disk, left=8 << 20)
         assert cluster.running[ends].process.wait(GUARD_S) == 1
         assert "MiB free" in cluster.running[ends].said()
         assert client.counter("visits").get() == 1
@@ -188,9 +172,14 @@ def test_a_process_whose_cache_has_no_space_ends_if_another_one_can_serve(cluste
 
 
 @pytest.mark.long("faults")
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk")
+@NEEDS_ROOT
 def test_a_full_tablespace_stops_writes_until_there_is_space_and_loses_none(tmp_path):
-    with a_server() as server, a_small_disk(server) as disk, a_cluster(server.url, tmp_path) as cluster:
+    with (
+        a_server() as server,
+        a_disk(server.folder / "disk", 48) as disk,
+        a_cluster(server.url, tmp_path) as cluster,
+    ):
+        shutil.chown(disk, server.data.owner())
         server.sql(f"CREATE TABLESPACE small OWNER app LOCATION '{disk}'")
         server.sql("ALTER ROLE app SET default_tablespace = small")
         cluster.start(0)

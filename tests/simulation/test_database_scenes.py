@@ -308,7 +308,7 @@ def test_the_writer_sends_again_what_was_written_before_its_takeover(
     for count in range(2, 2 + takeovers):
         assert stage.call(stage.client(active).counter("count").add(1)) == count
         getattr(stage.cluster, fault)(active)
-        stage.until(lambda: stage.serves(standby) and active not in stage.cluster.processes)  # noqa: B023
+        stage.until(lambda old=active, new=standby: stage.serves(new) and old not in stage.cluster.processes)
         stage.cluster.restart(active)
         active, standby = standby, active
     assert stage.call(stage.client(active).counter("count").add(1)) == 2 + takeovers

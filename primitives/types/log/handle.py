@@ -180,14 +180,14 @@ class _Pages(AsyncIterator[LogEntry]):
             self._cluster = position.cluster
 
     async def wait(self) -> None:
-        """Waits for an entry behind the end."""
-        with suppress(Compacted, WatchOverflow):  # The next page has the entries.
+        """Waits until the log may have a new entry."""
+        with suppress(Compacted, WatchOverflow):  # The watch has missed entries, so the caller reads a page.
             async with self._log._port.watch(self._log._ref) as events:
                 exists = await self._turn()  # What was appended before the watch began.
                 if self._rows:
                     return
                 event: StreamEvent | None = await events.next()
-                if not exists:  # The event is of a new log, which must be the first one that this reads.
+                if not exists:  # This binds to the new log, or raises if an earlier one was deleted.
                     await self._checked(self._source.query(QueryOp.INFO, []))
                 expected = self.next
                 while event is not None:

@@ -107,6 +107,7 @@ TARGETS: Final[dict[str, str]] = {
     "token-add": "token {0} of {1}",
     "token-revoke": "token {0}",
     "group-transfer": "group {0} to {node1}",
+    # A caller may give the id as text, or in the group's place.
     "session-end": f"session {{1:.{SESSION_DIGITS}}} in group {{0:.{SESSION_DIGITS}}}",
     "backup": "cluster",
     "quota-set": "namespace {0}, {1} keys",

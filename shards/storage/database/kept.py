@@ -1,7 +1,7 @@
 """The latest records of the journal, which a process keeps for a database that loses them in a failover.
 
-A standby keeps those that it reads. A replica may lag across its takeover, as in a rolling restart, and then
-lacks records of the previous writer.
+A standby process keeps the records that it reads, too. It may take over while PostgreSQL's replica lags, as
+in a rolling restart. If that replica is then promoted, it lacks records of the previous writer.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KEPT_BYTES: Final = 64 << 20
 
 
 class KeptRecords:
-    """Consecutive records, whoever wrote them. The oldest only names the place where the others follow."""
+    """Consecutive records of any writer. The oldest is never sent again: it marks where the others begin."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes: Final = limit_bytes

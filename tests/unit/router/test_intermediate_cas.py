@@ -27,7 +27,7 @@ def objection(request, tmp_path):
         try:
             server.advance(client.advance(server.advance(client.advance(b""))))
         except TlsFailed as error:
-            assert error.strerror != REVOKED  # The end that dials hears that about its own.
+            assert error.strerror != REVOKED  # That would mean that the judging end's certificate is revoked.
             return REVOKED if error.strerror == NODE_REVOKED else error.strerror
         assert end.is_open
         return end.objection
