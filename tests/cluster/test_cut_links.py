@@ -2,7 +2,8 @@
 
 import math
 import threading
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 
 import pytest
 
@@ -39,7 +40,14 @@ def cut(monkeypatch):
 
 
 @pytest.fixture
-def urls(cut, tmp_path):
+def probes():
+    """The address of each node's health checks."""
+    port = free_port(3)
+    return {f"n{at + 1}": f"127.0.0.1:{port + at}" for at in range(3)}
+
+
+@pytest.fixture
+def urls(cut, probes, tmp_path):
     """Three nodes in this process. n1 leads group 0 and group 1, and n2 group 2."""
     port = free_port(3)
     peers = {f"n{at + 1}": f"127.0.0.1:{port + 100 + at}" for at in range(3)}
@@ -49,7 +57,12 @@ def urls(cut, tmp_path):
             stack.enter_context(
                 Replica(
                     quorate.ReplicaConfig(
-                        name=name, data=tmp_path / name, listen=address, cluster=peers, groups=3
+                        name=name,
+                        data=tmp_path / name,
+                        listen=address,
+                        health=probes[name],
+                        cluster=peers,
+                        groups=3,
                     )
                 )
             )
@@ -110,7 +123,7 @@ def group_of(client, name):
 
 
 def test_a_node_that_has_missed_a_revocation_serves_nobody_until_it_has_caught_up(
-    cut, urls, leaders_stay, tmp_path
+    cut, urls, probes, leaders_stay, tmp_path
 ):
     root, leaked, n2 = tmp_path / "root", tmp_path / "leaked", urls[1].removeprefix("quorate://")
     run(urls[0], "user", "set", "root", "admin")
@@ -123,8 +136,10 @@ def test_a_node_that_has_missed_a_revocation_serves_nobody_until_it_has_caught_u
         wait_for_the_cut(urls[1], token=root)
         run(urls[0], "token", "revoke", leaked.read_text().split("_")[1], "--token-file", root)
         wait_until(lambda: "no news" in thief.failures.get(n2, ""))
+        assert "[-] users: it has missed a change" in readiness(probes["n2"])
         cut.clear()
         wait_until(lambda: "not valid" in thief.failures.get(n2, ""))
+        wait_until(lambda: readiness(probes["n2"]) == "ok\n")
 
 
 @pytest.fixture(params=["almost full", "full", "stalls"])
@@ -180,6 +195,12 @@ def is_denied(client):
     except quorate.PermissionDenied:
         return True
     return False
+
+
+def readiness(address):
+    with closing(HTTPConnection(address, timeout=GUARD_S)) as connection:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().read().decode()
 
 
 def has_no_news(url, token):

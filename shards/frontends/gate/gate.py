@@ -237,6 +237,11 @@ class Gate:
         if is_on is not None:
             self._sweep()
 
+    @property
+    def has_missed_users(self) -> bool:
+        """Whether it sends all users to other nodes, since it has missed a change of them."""
+        return self._missed_is_on is not None and (self._missed_is_on or self.access().is_on)
+
     def require_news(self) -> None:
         """Access control may be on at a peer that connects. Call this before the engine learns of the peer,
         so that no request of an unchecked caller reaches it."""

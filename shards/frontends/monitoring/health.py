@@ -18,6 +18,7 @@ from quorate.shards.runtime.process.siblings import foreign_stores, missing_dire
 INODES_MIN: Final = 1000
 """Fewer free ones are only a warning, since some network file systems always report none."""
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
+_MISSED_USERS: Final = "it has missed a change of users; check its disk and its link to the leader of group 0"
 
 
 class Check(NamedTuple):
@@ -36,6 +37,7 @@ def node_checks(node: MeasuredNode) -> list[Check]:
     found = [
         Check("processes", lacks and f"it waits for {lacks}"),
         Check("directories", foreign_stores(node.data, node.siblings), is_serving=True),
+        Check("users", _MISSED_USERS if node.clients.door.gate.has_missed_users else ""),
     ]
     return [*(check for check in found if check.problem), *checks(node.engine)]
 
