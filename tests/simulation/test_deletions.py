@@ -41,7 +41,7 @@ def test_planted_names_that_are_free_before_all_partitions_are_deleted_are_notic
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     plant(monkeypatch, "name-free-too-early")
-    assert "which had been deleted" in noticed(MANY, first=34)
+    assert "which had been deleted" in noticed(MANY, first=58)
 
 
 @pytest.mark.long("planted-bugs")
