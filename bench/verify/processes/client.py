@@ -46,6 +46,8 @@ SESSION_SECONDS: Final = (4.0, 10.0, 4.0)
 """The session timeout of each client."""
 STOP_SECONDS: Final = 30.0
 """Within this time all calls must end in a healed cluster; no workload holds or waits longer."""
+FINISHERS: Final = 4
+"""Objects of a workload that get their final reads at a time. All at once would delay the keepalives."""
 VIOLATIONS_MAX: Final = 20
 """How many are reported; one may cause many others."""
 STORM_SECONDS: Final = 0.3
@@ -171,10 +173,17 @@ class Load:
 
     async def _finish(self, series: Series) -> None:
         runtime = TrioRuntime(Random(series.name))
+        waiting = iter(series.workloads)
+
+        async def finish_each() -> None:
+            for workload in waiting:
+                await self._judged(workload.finish(series.clients[0], runtime))
+                scope.deadline = trio.current_time() + STOP_SECONDS
+
         with trio.move_on_after(STOP_SECONDS) as scope:
             async with trio.open_nursery() as nursery:
-                for workload in series.workloads:
-                    nursery.start_soon(self._judged, workload.finish(series.clients[0], runtime))
+                for _ in range(FINISHERS):
+                    nursery.start_soon(finish_each)
         if scope.cancelled_caught:
             self.hung.append(f"the final reads of {series.name}")
 
