@@ -42,10 +42,12 @@ func (f *feed) next() (data []byte, err error) {
 		if err == nil {
 			if data, err = receive(f.stream); err == nil || err == io.EOF {
 				return data, err
+			} else if errors.Is(err, ErrUnauthenticated) { // The next session reads the token's file again.
+				err = failure(ErrSessionLost, RetrySafe, "the session's token is no longer valid", err)
 			}
 		}
 		f.stop()
-		if f.stream = nil; isUnknownSession(err) { // A balancer now sends its calls to another node.
+		if f.stream = nil; isUnknownSession(err) { // Also if a balancer now sends its calls to another node.
 			f.session.cancel(err)
 		}
 		if f.link.ctx.Err() != nil {

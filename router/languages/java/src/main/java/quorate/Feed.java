@@ -43,7 +43,8 @@ final class Feed implements Order.Entrant {
         session = in;
         in.feeds.add(this);
         call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), error -> {
-            if (Session.isUnknown(error)) in.broke(error); // A balancer now sends its calls to another node.
+            // A balancer now sends the session's calls to another node, or its token was just revoked.
+            if (Session.isUnknown(error) || error instanceof UnauthenticatedException) in.broke(error);
             end(error);
         });
         call.sendMessage(request.bytes(in));
