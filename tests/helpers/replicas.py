@@ -35,3 +35,9 @@ async def members(chosen: dict[str, quorate.ReplicaConfig]) -> AsyncIterator[dic
             for replica in found.values():
                 await replica.ready()
         yield found
+
+
+def unexpected_output(capsys) -> list[str]:
+    """The printed lines, without the warnings of slow calls that a busy computer causes."""
+    out, err = capsys.readouterr()
+    return [*out.splitlines(), *(line for line in err.splitlines() if "slow call" not in line)]
