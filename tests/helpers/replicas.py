@@ -38,6 +38,6 @@ async def members(chosen: dict[str, quorate.ReplicaConfig]) -> AsyncIterator[dic
 
 
 def unexpected_output(capsys) -> list[str]:
-    """The printed lines, without the warnings of slow calls that a busy computer causes."""
+    """Returns the captured lines, except slow-call warnings: a node logs those when the CPU is busy."""
     out, err = capsys.readouterr()
     return [*out.splitlines(), *(line for line in err.splitlines() if "slow call" not in line)]
