@@ -65,6 +65,7 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
             users = client.map("users")
             await users.put_many({"alice": bytes(4096), "dave": 1})
             await client.log("events").append("an event")
+            await client.log("events").save("reader", 1)
             with trio.fail_after(GUARD_S):
                 while not (disk / "n1" / ".reserve").exists():  # Without it, the node would pause.
                     await trio.sleep(0.05)
@@ -80,6 +81,8 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
                 async with quorate.connect(f"quorate://127.0.0.1:{port}") as other, other.lock("cleaning"):
                     assert await other.map("users").remove("dave")
                     await other.log("events").save("reader", 2)
+                    with pytest.raises(quorate.DiskFull):
+                        await other.log("events").save("a new reader", 2)
             assert "[!] disk: it is full" in ready_text(port + 1)
             (disk / "other").unlink()
             with trio.fail_after(GUARD_S):
