@@ -65,6 +65,7 @@ def operate(words, folder, code=CODE):
     )
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(100 * SEED, 100 * SEED + 2 * TIMES))
 def test_simulated_clusters_keep_their_promises_to_the_operator(seed, tmp_path):
     done = operate(["--seeds", str(seed)], tmp_path)

@@ -130,7 +130,7 @@ QUICK = {
     "quota-watches": "etcd-grpc",
     "quota-waits": "native",
     "reads-nothing": "native",
-    "crowd": "grpc",
+    "crowd": "native",
     "bad-logins": "native",
 }
 """All rules, each with the column in which ``make test`` runs it."""

@@ -79,6 +79,12 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
 
 
 @pytest.mark.interpreted
+def test_transactions_are_linearizable_under_faults() -> None:
+    assert counted(2, ROUGH)["transact"]
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.interpreted
 def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repetitions() -> None:
     counts: Counter[str] = Counter()
     for seed in range(2, 22):
