@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 from itertools import islice
 from random import Random
@@ -71,12 +72,15 @@ def test_the_samples_see_memory_descriptors_and_files(tmp_path):
             measured.add_directory("n1", quarter, tmp_path)
 
     sample(1, 2)
-    leaked = b"x" * (64 << 20), [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
+    leaked = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
     (tmp_path / "store").mkdir()
     with (tmp_path / "store" / "log").open("wb") as file:
         file.truncate(32 << 20)
-    sample(3)
-    for descriptor in leaked[1]:
+    # New pages, since the allocator may reuse resident ones that an earlier test has freed.
+    with mmap.mmap(-1, 64 << 20, mmap.MAP_PRIVATE) as pages:
+        pages[:: mmap.PAGESIZE] = b"x" * (len(pages) // mmap.PAGESIZE)
+        sample(3)
+    for descriptor in leaked:
         os.close(descriptor)
     growth = {unit: figures[3] - figures[2] for (_, unit), figures in measured.quarters(4).items()}
     assert growth["MiB of memory"] > 32
