@@ -80,14 +80,15 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
 
 @pytest.mark.interpreted
 def test_transactions_are_linearizable_under_faults() -> None:
-    assert counted(2, ROUGH)["transact"]
+    counts = counted(2, ROUGH)
+    assert all(counts[what] for what in ("valid", "transact", "leader changes", "repeated")), counts
 
 
 @pytest.mark.long("seeds")
 @pytest.mark.interpreted
 def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repetitions() -> None:
     counts: Counter[str] = Counter()
-    for seed in range(2, 22):
+    for seed in range(3, 23):
         counts += counted(seed, ROUGH)
         if seed > TIMES and all(counts[what] for what in (*WANTED, "valid")):
             return
