@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import threading
 from contextlib import contextmanager
@@ -125,6 +126,19 @@ def test_a_proxy_on_a_unix_socket_needs_its_secret(start, node, tmp_path_factory
     said = capfd.readouterr().err
     assert "UnauthenticatedException: cannot connect" in said
     assert "SO_KEEPALIVE" not in said
+
+
+@long
+def test_a_new_client_does_not_give_up_its_only_address_after_five_seconds(start):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(GUARD_S)
+        url = f"quorate+grpc://127.0.0.1:{silent.getsockname()[1]}"
+        with (
+            start("connects", url=url, code=1) as process,
+            silent.accept()[0],
+            pytest.raises(subprocess.TimeoutExpired),
+        ):
+            process.wait(8)
 
 
 @long

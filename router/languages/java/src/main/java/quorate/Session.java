@@ -34,6 +34,8 @@ final class Session {
     /** Longer than a failover. Calls are held back only while others move. */
     private static final long STALL_MICROS = 5_000_000;
     private static final long OPENING_MICROS = 5_000_000;
+    /** For an attempt whose failure would fail connect(). A busy JVM takes seconds just to load gRPC. */
+    private static final long ONLY_OPENING_MICROS = 20_000_000;
     /** A balancer that picks one of two nodes at random passes them once in 256 times. */
     private static final int PROBES = 8;
     private static final String BATCH = "/quorate.v1.SessionService/Batch";
@@ -87,7 +89,8 @@ final class Session {
         });
         disconnected.thenRun(connection.channel()::shutdownNow);
         pings.sendMessage(clock().addAll(link.greeting).bytes());
-        until = Clock.now() + OPENING_MICROS;
+        boolean isOnlyAttempt = !link.hasConnected() && link.endpoints.count() == 1;
+        until = Clock.now() + (isOnlyAttempt ? ONLY_OPENING_MICROS : OPENING_MICROS);
         long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
         ticker = link.loop.scheduleWithFixedDelay(
             () -> Workers.runOrLog(() -> tick(period)), period, period, TimeUnit.MICROSECONDS);
