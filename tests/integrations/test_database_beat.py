@@ -42,9 +42,12 @@ PeriodicTask.objects.create(name="poll", task="shop.poll", interval=every)
 """
 CHANGE = """
 import django; django.setup()
+from django.utils.timezone import now
 from django_celery_beat.models import PeriodicTasks
-PeriodicTasks.update_changed()  # Each beat then reads the schedules again.
+assert PeriodicTasks.objects.update(last_update=now())
 """
+"""Makes each beat read the schedules again. ``update_changed()`` would read first, and SQLite then refuses
+the write at once if a beat is writing."""
 
 
 def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
