@@ -216,8 +216,9 @@ def test_a_role_that_is_taken_away_ends_watches_waiting_calls_and_what_is_held(s
                             await trio.sleep(0.01)
                         assert ended.keys() <= {"brief"}
                         await trio.to_thread.run_sync(secured.run, "user", "set", "carol")
-                    assert ended.pop("brief") in (PermissionDenied, SessionLost)
-                    assert ended == {"watch": PermissionDenied, "wait": PermissionDenied}
+                    # A node refuses a wait, and also ends its session. Either can come first.
+                    assert {ended.pop("brief"), ended.pop("wait")} <= {PermissionDenied, SessionLost}
+                    assert ended == {"watch": PermissionDenied}
                     # Mutual exclusion holds: the lock is free once its holder knows that it has lost it.
                     async with root.lock("shop-held"):
                         assert held.state == "lost"
@@ -225,8 +226,10 @@ def test_a_role_that_is_taken_away_ends_watches_waiting_calls_and_what_is_held(s
                     async with root.lock("shop-busy"):
                         pass
 
-    trio.run(main)
-    secured.run("user", "set", "carol", "shop")
+    try:
+        trio.run(main)
+    finally:
+        secured.run("user", "set", "carol", "shop")
 
 
 @pytest.mark.parametrize("timeout", [10 * GUARD_S, LASTING_S])
