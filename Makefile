@@ -3,9 +3,9 @@
 #   make dev                          three nodes on loopback with 16 groups
 #   make dev ARGS="--nodes 1"         with other options of `quorate dev`
 #   make test                         every kind of test once, on the compiled wheel if there is a C compiler;
-#                                     takes at most 8 minutes on two CPUs, after installing and compiling
+#                                     takes 7 to 15 minutes on two CPUs, after installing and compiling
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
-#   make test-long                    the other tests, and more seeds; takes less than an hour
+#   make test-long                    the other tests, and more seeds; takes about an hour
 #   make test-long PART=releases      only these parts, with commas; docs/develop/testing.md lists them. Takes ARGS, too
 #   make test RECORD=1                also record how long each file takes; the same for test-long
 #   make lint                         ruff, its check of the format, the manual's links, and mypy
@@ -89,7 +89,7 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@echo 'make: on two CPUs, installing and compiling take about 4 minutes, and the tests at most 8'
+	@echo 'make: on two CPUs, installing and compiling take 4 to 7 minutes, and the tests 7 to 15'
 
 # `install-test` prepares `test`, and may run with --jobs.
 ifdef ARGS

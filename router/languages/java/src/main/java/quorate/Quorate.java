@@ -203,7 +203,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
          */
         public Builder earlierForms(boolean earlier) { return with(() -> earlierForms = earlier); }
 
-        /** Opens the session. Throws {@link UnavailableException} if no proxy or node answers. */
+        /**
+         * Opens the session. Throws {@link UnavailableException} if no proxy or node answers. A single address
+         * has 20 seconds to answer; each of several has 5.
+         */
         public Quorate connect() { return new Quorate(new Link(this)); }
     }
 }
