@@ -11,6 +11,7 @@ import pytest
 from quorate.blocking import Client
 from quorate.testing import Cluster
 from tests.helpers.devprocess import environment, free_port
+from tests.helpers.replicas import complaints
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -45,7 +46,7 @@ def finish(process: subprocess.Popen[str]) -> str:
         output, errors = process.communicate(timeout=60)
     finally:
         process.kill()
-    assert (process.returncode, errors) == (0, "")
+    assert (process.returncode, complaints(errors)) == (0, [])
     return output
 
 

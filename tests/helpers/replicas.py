@@ -37,7 +37,7 @@ async def members(chosen: dict[str, quorate.ReplicaConfig]) -> AsyncIterator[dic
         yield found
 
 
-def unexpected_output(capsys) -> list[str]:
-    """Returns the captured lines, except slow-call warnings: a node logs those when the CPU is busy."""
-    out, err = capsys.readouterr()
-    return [*out.splitlines(), *(line for line in err.splitlines() if "slow call" not in line)]
+def complaints(stderr: str) -> list[str]:
+    """What a program with a node inside wrote to standard error, except for slow calls. A node warns of those
+    whenever the CPU is busy, so a test that minded them would assert seconds."""
+    return [line for line in stderr.splitlines() if not line.startswith("quorate: slow call ")]

@@ -18,6 +18,7 @@ import quorate.blocking
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import environment, free_port
+from tests.helpers.replicas import complaints
 
 pytestmark = pytest.mark.cluster
 WAIT_S = 60
@@ -126,7 +127,7 @@ def test_a_program_that_forgets_to_close_releases_its_locks(tmp_path: Path) -> N
         env=environment(),
         check=False,
     )
-    assert (done.returncode, done.stdout, done.stderr) == (0, "True\n", "")
+    assert (done.returncode, done.stdout, complaints(done.stderr)) == (0, "True\n", [])
     with quorate.blocking.embedded(tmp_path) as client:
         assert client.lock("held").try_acquire() is not None
 

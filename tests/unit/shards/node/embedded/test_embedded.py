@@ -16,7 +16,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.loops import both_loops
-from tests.helpers.replicas import unexpected_output
+from tests.helpers.replicas import complaints
 from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_node_run import a_config, running
 
@@ -243,7 +243,8 @@ async def test_a_program_without_structlog_gets_no_output(
 ) -> None:
     async with quorate.embedded(tmp_path) as client:
         await client.counter("c").increment()
-    assert unexpected_output(capsys) == []
+    out, err = capsys.readouterr()
+    assert (out, complaints(err)) == ("", [])
 
 
 async def test_a_tick_skips_groups_at_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,6 +20,7 @@ import quorate.blocking
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import environment, free_port
+from tests.helpers.replicas import complaints
 
 pytestmark = pytest.mark.cluster
 WAIT_S = 60
@@ -248,6 +249,6 @@ def test_ctrl_c_releases_what_the_block_holds(tmp_path: Path) -> None:
     assert program.stdout is not None
     assert program.stdout.readline() == "holds\n"
     program.send_signal(signal.SIGINT)
-    assert program.communicate(timeout=WAIT_S) == ("interrupted\n", "")
-    assert program.returncode == 0
+    out, err = program.communicate(timeout=WAIT_S)
+    assert (program.returncode, out, complaints(err)) == (0, "interrupted\n", [])
     asyncio.run(free(tmp_path))

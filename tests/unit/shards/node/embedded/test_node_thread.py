@@ -21,6 +21,7 @@ from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.runtime.process.config import NodeConfig
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import environment
+from tests.helpers.replicas import complaints
 
 pytestmark = pytest.mark.cluster
 NOWHERE = ("nowhere", 0)
@@ -159,6 +160,6 @@ def test_it_stops_in_order_when_the_program_forgets_it(tmp_path: Path) -> None:
         env=environment(),
         check=False,
     )
-    assert (done.returncode, done.stdout, done.stderr) == (0, "ready\n", "")
+    assert (done.returncode, done.stdout, complaints(done.stderr)) == (0, "ready\n", [])
     with serving(tmp_path):
         pass

@@ -19,7 +19,7 @@ from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
-from tests.helpers.replicas import NAMES, configs, members, unexpected_output
+from tests.helpers.replicas import NAMES, complaints, configs, members
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -223,7 +223,8 @@ async def test_a_founder_with_another_list_ends_the_younger_block(tmp_path: Path
 async def test_logs_stay_as_the_program_has_them(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     async with members(configs(tmp_path, "n1")):
         assert not structlog.is_configured()
-    assert unexpected_output(capsys) == []
+    out, err = capsys.readouterr()
+    assert (out, complaints(err)) == ("", [])
 
 
 async def test_a_watch_that_other_nodes_do_not_admit_fails_and_lets_writes_go_on(tmp_path: Path) -> None:
