@@ -17,10 +17,19 @@ JUDGED_FROM_S: Final = 3600.0
 ALLOWED: Final = {
     "MiB of memory": (0.04, 2),
     "descriptors": (0.0, 8),
+    "open tables": (0.0, 32),
     "MiB on disk": (0.2, 16),
     "rows": (0.1, 500),
 }
-"""By unit, the growth that passes for noise: a share, and an amount on top of it."""
+"""By unit, the growth that passes for noise: a share, and an amount on top of it. A column family collects 16
+tables before it compacts them, in each of a host's two stores. That would hide a leak of sockets, or pass for
+one, so tables do not count as descriptors."""
+
+
+def _open_files(pid: int) -> Iterator[str]:
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # The process has just closed it.
+            yield os.readlink(link)
 
 
 class Measurements:
@@ -34,9 +43,13 @@ class Measurements:
 
     def add_processes(self, what: str, at_s: float, pids: Iterable[int]) -> None:
         with suppress(FileNotFoundError, ProcessLookupError, IndexError):  # One of them has just ended.
-            used = [(_resident_mib(pid), len(os.listdir(f"/proc/{pid}/fd"))) for pid in pids]
+            used = [(_resident_mib(pid), [*_open_files(pid)]) for pid in pids]
             self.add(what, "MiB of memory", at_s, sum(memory for memory, _ in used))
-            self.add(what, "descriptors", at_s, sum(descriptors for _, descriptors in used))
+            files = [file for _, files in used for file in files]
+            # The name of a deleted table ends in "(deleted)", so such a leak counts as descriptors.
+            tables = sum(file.endswith(".sst") for file in files)
+            self.add(what, "descriptors", at_s, len(files) - tables)
+            self.add(what, "open tables", at_s, tables)
 
     def add_directory(self, what: str, at_s: float, directory: Path) -> None:
         size = 0

@@ -74,6 +74,8 @@ def test_the_samples_see_memory_descriptors_and_files(tmp_path):
     sample(1, 2)
     leaked = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
     (tmp_path / "store").mkdir()
+    leaked += [os.open(tmp_path / "store" / f"{number}.sst", os.O_CREAT) for number in range(3)]
+    (tmp_path / "store" / "0.sst").unlink()
     with (tmp_path / "store" / "log").open("wb") as file:
         file.truncate(32 << 20)
     # New pages, since the allocator may reuse resident ones that an earlier test has freed.
@@ -85,6 +87,7 @@ def test_the_samples_see_memory_descriptors_and_files(tmp_path):
     growth = {unit: figures[3] - figures[2] for (_, unit), figures in measured.quarters(4).items()}
     assert growth["MiB of memory"] > 32
     assert growth["descriptors"] > 10
+    assert growth["open tables"] == 2
     assert growth["MiB on disk"] == 32
 
 
