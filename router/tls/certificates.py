@@ -7,6 +7,7 @@ import ssl
 import stat
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from quorate.primitives.public import publish
@@ -86,10 +87,10 @@ class Credentials:
         self._etcd_accepts_tls_1_2: Final = etcd_accepts_tls_1_2
         self._stamp: Stamp = _stamp(files)
         """Of the files that are in use."""
-        self._faulty: Stamp = ()
-        """Of files that could not be used."""
-        self._is_told = False
-        """Whether the caller knows that they cannot be used."""
+        self._faulty: tuple[Stamp, bool] | None = None
+        """Of files that could not be used, and whether they could be opened. ``chmod`` changes only that."""
+        self.fault = ""
+        """Why the present files are not used, once :meth:`refresh` has raised it."""
         self.revoked: Revoked = {}
         self._intermediates: Final[dict[tuple[bytes, bytes], frozenset[Origin]]] = {}
         """By the name and key id of the issuer. A resumed session of TLS 1.2 has forgotten its own."""
@@ -102,8 +103,13 @@ class Credentials:
         be used, those that were read before stay in use. Then this raises :class:`CertificateError` once, at
         the second call that finds the same files: the first may have come while they were being written."""
         stamp = _stamp(self.files)
-        if stamp == self._stamp or (stamp == self._faulty and self._is_told):
+        if stamp == self._stamp:
+            self._faulty, self.fault = None, ""
             return False
+        found = stamp, _can_be_opened(self.files)
+        if found == self._faulty and self.fault:
+            return False
+        self.fault = ""
         try:
             # Revocations count even if the other files are refused.
             self.revoked = joined(self.revoked, _load_revoked(self.files, waits=False))
@@ -111,13 +117,13 @@ class Credentials:
                 if path is not None:
                     read_file(os.fspath(path))  # OpenSSL would wait for a pipe, and read a device for ever.
             contexts = self._load()
-        except CertificateError:
-            self._is_told = stamp == self._faulty
-            self._faulty = stamp
-            if self._is_told:
+        except CertificateError as error:
+            if found == self._faulty:
+                self.fault = str(error)
                 raise
+            self._faulty = found
             return False
-        self._stamp, self._faulty, self._is_told = stamp, (), False
+        self._stamp, self._faulty = stamp, None
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = contexts
         return True
 
@@ -147,11 +153,18 @@ class Credentials:
         """The other end's certificate, after the handshake of an ``ssl.SSLObject``. Raises ValueError, with
         the remedy."""
         encoded = tls.getpeercert(binary_form=True)
+        if not encoded:
+            return None
         try:
-            return self._with_intermediates(Certificate(encoded), tls) if encoded else None
+            certificate = self._with_intermediates(Certificate(encoded), tls)
+            # OpenSSL checks no date when it resumes a session of TLS 1.2.
+            has_expired = tls.session_reused and certificate.expires() < datetime.now(UTC)
         except ValueError as error:
             text = f"its certificate cannot be read ({error}); create one with `quorate cert`"
             raise ValueError(text) from error
+        if has_expired:
+            raise ValueError(_explain_verification(_EXPIRED, "", None))
+        return certificate
 
     def _with_intermediates(self, certificate: Certificate, tls: Any) -> Certificate:
         issuer = certificate.issuer, certificate.issuer_key_id
@@ -209,6 +222,16 @@ def _stamp(files: Tls) -> Stamp:
         else:
             found.append((status.st_ino, 0, 0))
     return tuple(found)
+
+
+def _can_be_opened(files: Tls) -> bool:
+    try:
+        for path in (files.ca, files.cert, files.key):
+            if path is not None and os.path.isfile(path):
+                os.close(os.open(path, os.O_RDONLY))
+    except OSError:
+        return False
+    return True
 
 
 def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from quorate.router.tls.certificates import CertificateError, Credentials
+from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring.measured import CertificateNews
@@ -149,11 +149,14 @@ async def keep_audit(audit: AuditFile) -> None:
         audit.tick()
 
 
-def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> bool:
-    """A revocation counts even if the node's own new certificate is refused."""
+def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> tuple[bool, str]:
+    """Returns whether new files are in use, and why the present ones are not. A revocation counts even if the
+    node's own new certificate is refused."""
     before = credentials.revoked
     try:
-        return credentials.refresh()
+        return credentials.refresh(), credentials.fault
+    except (CertificateError, CannotReplace) as error:
+        return False, str(error)
     finally:
         if credentials.revoked is not before:
             for port in ports:
@@ -164,41 +167,39 @@ async def follow_files(
     credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
 ) -> None:
     """Takes new certificates when their files change, and lets the ``ports`` close connections whose
-    certificates were revoked. Warns every day of those that are revoked, end soon, lack client
+    certificates were revoked. Warns every day of those that are refused, are revoked, end soon, lack client
     authentication, or do not name ``hosts``, the addresses that others use for this node. ``news`` always has
     the latest warnings."""
-    remind_at, reminders, objection = trio.current_time(), list[str](), ""
-
-    def refused(reason: str) -> None:
-        fault = f"new certificate files are not used, the former ones stay in use: {reason}"
-        news.warnings[:], news.is_refused = [fault, *reminders], True
-        log.error(fault)
-
+    remind_at, reminders, previous = trio.current_time(), list[str](), ""
     while True:
-        try:
-            is_new = _refresh(credentials, ports)
-            if is_new:
-                log.info("certificates reloaded")
-            if is_new or objection:  # The previous files may have returned.
-                remind_at, objection = trio.current_time(), ""
-            if trio.current_time() >= remind_at:
-                remind_at += REMIND_S
-                files = credentials.files
-                ends = certificate_ends(files)
-                flaws = revocation_warning(files), naming_warning(files, hosts), usage_warning(files)
-                reminders = end_warnings(ends) + [flaw for flaw in flaws if flaw is not None]
-                news.first_ends.clear()
-                news.first_ends.update(first_ends(ends))
-                news.warnings[:], news.is_refused = reminders, False
-                for warning in reminders:
-                    log.warning(warning)
-            await trio.sleep(CERTIFICATES_S)
-        except CertificateError as error:
-            refused(str(error))
-        except CannotReplace as error:
-            if str(error) != objection:  # Other files may still be being copied.
-                remind_at, objection = trio.current_time(), str(error)
-            elif trio.current_time() >= remind_at:
-                remind_at += REMIND_S
-                refused(objection)
-            await trio.sleep(CERTIFICATES_S)
+        is_new, fault = _refresh(credentials, ports)
+        if is_new:
+            log.info("certificates reloaded")
+        if is_new or fault != previous:
+            remind_at = trio.current_time()
+        is_settled, previous = fault in ("", previous), fault  # Other files may still be being copied.
+        if is_settled and trio.current_time() >= remind_at:
+            remind_at += REMIND_S
+            if not fault:
+                try:
+                    reminders = _remind(credentials.files, hosts, news)
+                except CertificateError as error:  # The files have just changed, or are pipes.
+                    fault = str(error)
+            news.warnings[:], news.is_refused = reminders, bool(fault)
+            if fault:
+                refusal = f"new certificate files are not used, the former ones stay in use: {fault}"
+                news.warnings.insert(0, refusal)
+                log.error(refusal)
+        await trio.sleep(CERTIFICATES_S)
+
+
+def _remind(files: Tls, hosts: Sequence[str], news: CertificateNews) -> list[str]:
+    """Logs and returns the warnings about the files in use. Raises :class:`CertificateError`."""
+    ends = certificate_ends(files)
+    flaws = revocation_warning(files), naming_warning(files, hosts), usage_warning(files)
+    warnings = end_warnings(ends) + [flaw for flaw in flaws if flaw is not None]
+    news.first_ends.clear()
+    news.first_ends.update(first_ends(ends))
+    for warning in warnings:
+        log.warning(warning)
+    return warnings

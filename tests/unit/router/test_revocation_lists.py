@@ -111,3 +111,24 @@ def test_a_revoked_intermediate_ca_takes_all_certificates_below_it(tmp_path, ver
     resumed, again = shake_hands(credentials, context, client.session)
     assert again.session_reused == (version == ssl.TLSVersion.TLSv1_2)
     assert before.objection == after.objection == resumed.objection == REVOKED
+
+
+@pytest.mark.interpreted
+def test_a_resumed_session_does_not_outlast_its_certificate(tmp_path, monkeypatch):
+    class Later(datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return datetime.now(tz) + timedelta(days=10)
+
+    create_chain(tmp_path, "alice")
+    create_node(tmp_path, "n1", (), 1)
+    files = Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    credentials = Credentials(files, etcd_accepts_tls_1_2=True)
+    context = ssl.create_default_context(cafile=files.ca)
+    context.verify_flags, context.maximum_version = ssl.VERIFY_DEFAULT, ssl.TLSVersion.TLSv1_2
+    context.load_cert_chain(tmp_path / "alice.crt", tmp_path / "alice.key")
+    first, client = shake_hands(credentials, context)
+    monkeypatch.setattr("quorate.router.tls.certificates.datetime", Later)
+    resumed, again = shake_hands(credentials, context, client.session)
+    assert again.session_reused and not first.objection
+    assert "has expired" in resumed.objection

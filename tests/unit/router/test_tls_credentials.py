@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -45,6 +47,32 @@ def test_changed_files_are_used_and_broken_ones_reported_once(tmp_path: Path) ->
     assert credentials.accepting is second
     create_node(tmp_path, "n1", (), 1, force=True)
     assert credentials.refresh()
+
+
+_UNREADABLE_FOR_A_WHILE = """
+import os, sys, pytest
+from quorate.router.tls.certificates import CertificateError, Credentials, Tls
+
+credentials, name = Credentials(Tls("ca.crt", "n1.crt", "n1.key")), sys.argv[1]
+if os.geteuid() == 0:  # Root reads every file.
+    for path in (".", *os.listdir()):
+        os.chown(path, 65534, -1)
+    os.seteuid(65534)
+os.utime(name, (1, 1))
+os.chmod(name, 0)
+assert not credentials.refresh()
+with pytest.raises(CertificateError, match="let the user of this process read it"):
+    credentials.refresh()
+os.chmod(name, 0o600)
+assert credentials.refresh()
+"""
+
+
+@pytest.mark.parametrize("name", ["ca.crt", "n1.key"])
+def test_a_new_file_is_used_as_soon_as_it_becomes_readable(tmp_path, name):
+    create_ca(tmp_path, 1)
+    create_node(tmp_path, "n1", (), 1)
+    subprocess.run([sys.executable, "-c", _UNREADABLE_FOR_A_WHILE, name], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize("name", ["ca.crt", "n1.crt", "n1.key"])

@@ -118,6 +118,26 @@ async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
         nursery.cancel_scope.cancel()
 
 
+async def test_the_warning_about_unusable_files_lasts_exactly_as_long_as_they(
+    tmp_path, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr("quorate.shards.node.maintenance.REMIND_S", 20.0)
+    create_ca(tmp_path, 100)
+    create_node(tmp_path, "n1", (), 50)
+    files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    news = CertificateNews([], {})
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(follow_files, Credentials(files), ["localhost"], [], news)
+        good = files.key.rename(tmp_path / "good")
+        for _ in range(10):
+            await trio.sleep(5)
+            assert news.is_refused
+        good.rename(files.key)
+        await trio.sleep(2)
+        assert (news.warnings, news.is_refused) == ([], False)
+        nursery.cancel_scope.cancel()
+
+
 async def test_a_node_that_has_no_certificate_that_works_takes_any(tmp_path: Path) -> None:
     """So a list of revoked certificates takes effect, too, while the node's own one has expired."""
     create_ca(tmp_path, 1)
