@@ -9,6 +9,8 @@ from quorate.router.tls.pem import certificates_in, lists_in
 from quorate.router.tls.x509 import Certificate, Origin, issuer_of_list
 
 _LIST: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
+_COUNTED_BITS: Final = 40
+"""A serial number with more bits is random. It names one certificate, whichever of its keys a CA has used."""
 
 Revoked = dict[tuple[bytes, int], frozenset[bytes]]
 """By the CA's name and the serial number of each revoked certificate: the key ids of the CAs that have
@@ -19,7 +21,9 @@ def is_listed(origin: Origin, revoked: Revoked) -> bool:
     """Whether a certificate is revoked. If it or the CA lacks a key id, the name and the number decide."""
     issuer, serial, key_id = origin
     ids = revoked.get((issuer, serial))
-    return ids is not None and (not key_id or key_id in ids or b"" in ids)
+    return ids is not None and (
+        not key_id or key_id in ids or b"" in ids or serial.bit_length() > _COUNTED_BITS
+    )
 
 
 def joined(one: Revoked, other: Revoked) -> Revoked:

@@ -64,8 +64,9 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(tmp_path, capfd):
 
 @pytest.mark.long("languages")
 def test_a_list_reaches_all_below_its_ca_and_nothing_else(tmp_path, capfd):
-    with below_intermediates(tmp_path) as (spared, revoked):
+    with below_intermediates(tmp_path) as (spared, *revoked):
         go_test(spared, "-vet=off", "-run=WaitingTakes")
-        with pytest.raises(subprocess.CalledProcessError):
-            go_test(revoked, "-vet=off", "-run=WaitingTakes")
-        assert REVOKED in capfd.readouterr().out
+        for url in revoked:
+            with pytest.raises(subprocess.CalledProcessError):
+                go_test(url, "-vet=off", "-run=WaitingTakes")
+            assert REVOKED in capfd.readouterr().out

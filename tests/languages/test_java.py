@@ -153,7 +153,7 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(start, tmp_path, capf
 @long
 def test_a_list_reaches_all_below_its_ca_and_nothing_else(start, tmp_path, capfd):
     with below_intermediates(tmp_path) as urls:
-        for code, url in enumerate(urls):
+        for code, url in zip((0, 1, 1), urls, strict=True):
             with start("connects", url=url, code=code) as process:
                 process.wait()
-        assert REVOKED in capfd.readouterr().err
+            assert (REVOKED in capfd.readouterr().err) == bool(code)

@@ -95,6 +95,9 @@ func trust(config *tls.Config, file string) error {
 	return nil
 }
 
+// A serial number with more bits is random. It names one certificate, whichever of its keys a CA has used.
+const countedBits = 40
+
 // checkList refuses a list that its CA has not signed, since a revoked certificate may be missing from it.
 func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file string) error {
 	signer := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
@@ -109,7 +112,7 @@ func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file s
 			return fmt.Errorf("%s has a list of revoked certificates that its CA has not signed; copy it anew",
 				file)
 		} else if slices.ContainsFunc(list.RevokedCertificateEntries, isOne) &&
-			hasIssued(cas[signer], one) && !hasIssued(one, one) {
+			(hasIssued(cas[signer], one) || one.SerialNumber.BitLen() > countedBits) && !hasIssued(one, one) {
 			return errors.New("the node's certificate was revoked")
 		}
 	}

@@ -71,6 +71,13 @@ def test_a_list_spares_the_certificates_of_a_successor_with_the_same_name(object
     assert objection(trusted, lost) == objection(trusted, fresh) == REVOKED
 
 
+def test_a_ca_with_a_new_key_revokes_what_its_previous_key_has_signed(objection):
+    root = Signed("root")
+    old, new = Signed("CA", root, serial=2), Signed("CA", root, serial=3)
+    lost = Signed("n2", old, BOTH, serial=1 << 63)
+    assert objection(root.pem + new.pem + new.revoking(lost), lost) == REVOKED
+
+
 @pytest.mark.parametrize("ca_names_key", [True, False])
 def test_a_list_counts_if_the_ca_or_the_certificate_has_no_key_id(objection, ca_names_key):
     root = Signed("CA", names_key=ca_names_key)

@@ -34,6 +34,8 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads the files of TLS, and refuses certificates that a list in the CA's file revokes, however old. */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
+    /** A serial number with more bits names one certificate, whichever of its keys a CA has used. */
+    private static final int COUNTED_BITS = 40;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> lists = new ArrayList<>();
@@ -150,7 +152,8 @@ final class Tls extends PKIXCertPathChecker {
                 throw new CertPathValidatorException(
                     "ca has a list of revoked certificates that its CA has not signed; copy it anew");
             }
-            if (list.isRevoked(certificate) && hasIssued(signer.get(), certificate)) {
+            boolean isRandom = certificate.getSerialNumber().bitLength() > COUNTED_BITS;
+            if (list.isRevoked(certificate) && (isRandom || hasIssued(signer.get(), certificate))) {
                 throw new CertPathValidatorException("the node's certificate was revoked");
             }
         }
