@@ -291,3 +291,24 @@ def test_a_dump_that_is_restored_twice_repeats_no_id(cluster, server):
         done("recover", *cluster.place, "--lock-wait=0", "--yes")
         ids.append(next_id())
     assert ids[0] < ids[1] < ids[2]
+
+
+@pytest.mark.long("faults")
+def test_a_gap_in_the_journal_is_named_and_its_advice_saves_the_data(cluster, server, tmp_path):
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        client.counter("visits").add(3)
+    journal = f"{cluster.schema}.journal"
+    server.sql(f"DELETE FROM {journal} WHERE seq = (SELECT max(seq) - 1 FROM {journal})")
+    cluster.launch(1)
+    cluster.wait_for_log(1, "keep it running, run `quorate snapshot save`")
+    done("snapshot", "save", str(tmp_path / "backup"), url=cluster.url)
+    cluster.stop()
+    refused = command("recover", *cluster.place, "--yes")
+    assert refused.returncode == 1
+    assert "the database is damaged" in refused.stderr
+    with a_cluster(server.url, tmp_path) as other:
+        done("snapshot", "restore", str(tmp_path / "backup"), *other.place, "--lock-wait=0")
+        other.start(0)
+        with quorate.blocking.connect(other.url) as client:
+            assert client.counter("visits").get() == 3

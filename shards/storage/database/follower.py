@@ -26,6 +26,10 @@ from quorate.shards.storage.store.rocks import RocksStore
 BEHIND_BYTES: Final = 256 << 10
 """After a read of this size, the journal probably has more."""
 STALL_MS: Final = 5
+_DAMAGED: Final = (
+    "the database is damaged; if a process is still active, keep it running, run `quorate snapshot save`, "
+    "and restore that backup into another schema; if none is, restore an earlier dump or backup"
+)
 
 
 class Caches(Protocol):
@@ -101,6 +105,7 @@ class Follower:
         size = 0
         for record in records:
             if not self._continues(record):
+                await self._check_gap(record)
                 self.reset()
                 return True
             await self._take(record)
@@ -116,6 +121,14 @@ class Follower:
             return True
         return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self.began)
 
+    async def _check_gap(self, record: Record) -> None:
+        """Raises :class:`JournalError` if a new replay would stop at the same gap before ``record``. Appends
+        delete only records before the last copy."""
+        missing = record.seq - 1
+        is_gap = self.last is not None and self.last.seq < missing
+        if is_gap and (await self._journal.look()).head.base <= missing:
+            raise JournalError(f"the journal lacks record {missing}: {_DAMAGED}")
+
     async def _begin(self, head: Record) -> Sequence[Record]:
         """The first records of the last whole copy."""
         if not head.base:
@@ -127,7 +140,7 @@ class Follower:
         if not records or records[0].seq != head.base:
             raise JournalError(
                 f"the journal lacks record {head.base}, with which its last copy begins; if it comes from a "
-                "dump, wait until that is restored whole, or restore another one"
+                f"dump, wait until that is restored whole; otherwise {_DAMAGED}"
             )
         self.began = head.base
         return records
