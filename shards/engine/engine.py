@@ -242,6 +242,10 @@ class Engine:
         self._registration.form(initial)
         self._replicas.form(initial)
 
+    def count_callers(self, of_port: Callable[[], list[Caller]]) -> None:
+        """Adds the callers of a port to those that the status checks for users."""
+        self._serving.api_callers.append(of_port)
+
     def register(self, own: NodeInfo, labels: tuple[tuple[str, str], ...] | None) -> None:
         """Tells group 0 this node's present addresses and labels. None: the labels stay as they are."""
         self._registration.register(own, labels)

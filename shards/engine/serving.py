@@ -49,6 +49,8 @@ class Serving:
         self._context: Final = context
         self.quota_use: Final[dict[str, dict[str, int]]] = {}
         """The usage of each namespace with a quota, by kind. Only the leader of group 0 counts it."""
+        self.api_callers: Final[list[Callable[[], list[Caller]]]] = []
+        """For each port of the etcd and gRPC APIs, what lists its callers. The engine sees no idle ones."""
         clients = Clients(process.client)
         self._clients: Final = clients
         context.outbox.over_quota = lambda number, text: note_quota(audit, clients.caller(number), text)
@@ -64,6 +66,7 @@ class Serving:
             connected_peers=context.connected_peers,
             levels=context.forwarding.levels,
             callers=clients.callers,
+            api_callers=self.api_callers,
             counters=measurements,
             snapshots=snapshots.describe,
             differing=jobs.replica_comparisons.differing,

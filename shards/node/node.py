@@ -32,12 +32,11 @@ import trio
 
 from quorate.primitives.errors import MachineMissing
 from quorate.router.links.link import ByteLink
-from quorate.router.links.network import Network
-from quorate.shards.frontends.monitoring.measured import OnDatabase
+from quorate.shards.frontends.monitoring.measured import CertificateNews
 from quorate.shards.logs import log
 from quorate.shards.node.identity import check_restored_starts_alone, find_identity
 from quorate.shards.node.maintenance import jobs_of
-from quorate.shards.node.parts import Parts, Resources, span_maker
+from quorate.shards.node.parts import NodeFiles, Parts, Resources, span_maker
 from quorate.shards.node.platform import Platform, SystemClock, SystemPlatform
 from quorate.shards.node.self_description import waits_for
 from quorate.shards.node.servers import Servers, import_servers
@@ -55,7 +54,7 @@ from quorate.shards.runtime.process.config import (
 )
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.garbage import collect_garbage
-from quorate.shards.runtime.process.listeners import Endpoint, Listeners, check_ports, endpoints_of, listening
+from quorate.shards.runtime.process.listeners import Endpoint, Listeners, endpoints_of, listening
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit, short_pauses
 
 
@@ -84,16 +83,19 @@ async def run_node(
     config: NodeConfig,
     *,
     platform: Platform | None = None,
+    prepared: NodeFiles | None = None,
     task_status: trio.TaskStatus[RunningNode] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Runs a node until cancelled. ``task_status`` is started when the store is open and the node listens.
-    Opening the store blocks the event loop. ``platform`` defaults to this host.
+    Opening the store blocks the event loop. ``platform`` defaults to this host. ``prepared`` comes from
+    :func:`prepared_node`.
 
     Raises :class:`StartError` if the node cannot or must not run, and :class:`NodeFailed` if it had to stop.
     Their messages are one line. Bugs, such as an ``InvariantViolation``, are raised unchanged.
     """
     platform = platform or SystemPlatform()
-    load_machines(config.machines)
+    if prepared is None:
+        load_machines(config.machines)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
@@ -101,15 +103,16 @@ async def run_node(
             short_pauses() if config.owns_process else nullcontext(),
             platform.open_store(config) as storage,
             closing(platform.network.poller()) as poller,
-            _audit_file(config, storage.database) as audit,
+            _opened_files(config) if prepared is None else nullcontext(prepared) as files,
         ):
             resources = Resources(
                 config=config,
                 platform=platform,
                 storage=storage,
                 poller=poller,
-                audit=audit,
-                credentials=credentials_of(config),
+                audit=files.audit,
+                credentials=files.credentials,
+                certificates=files.certificates,
             )
             try:
                 await _run(resources, task_status)
@@ -125,16 +128,17 @@ async def run_node(
         raise found from error
 
 
-async def prepare_node(config: NodeConfig, network: Network) -> None:
-    """Prepares a standby, which runs the node later. Raises :class:`StartError` now if the node could not
-    start, and imports the modules that it needs, so that a takeover does not wait for them."""
+@contextmanager
+def prepared_node(config: NodeConfig) -> Iterator[NodeFiles]:
+    """Prepares a standby, which runs the node later, and again after each outage of its database. Raises
+    :class:`StartError` now if the node could not start. It reads the node's files and imports its modules
+    only here, so that a takeover neither waits for them nor fails because they have changed."""
     load_machines(config.machines)
-    credentials_of(config)
     import_servers(config)
     if config.tracing:
         span_maker(config, SystemClock())
-    with _audit_file(config):
-        await check_ports(config, network)
+    with _opened_files(config) as files:
+        yield files
 
 
 async def _run(resources: Resources, task_status: trio.TaskStatus[RunningNode]) -> None:
@@ -214,15 +218,13 @@ async def _leave(parts: Parts, servers: Servers, serving: trio.CancelScope) -> N
 
 
 @contextmanager
-def _audit_file(config: NodeConfig, process: OnDatabase | None = None) -> Iterator[AuditFile | None]:
-    """The node's audit log, open during the block, or None if it keeps none. Raises :class:`StartError`."""
-    if config.audit is None:
-        yield None
-        return
+def _opened_files(config: NodeConfig) -> Iterator[NodeFiles]:
+    """Raises :class:`StartError`."""
+    credentials = credentials_of(config)
     try:
-        audit = AuditFile(config.audit, config.name if process is None else process.name)
+        audit = None if config.audit is None else AuditFile(config.audit, config.name)
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise StartError(f"--audit {config.audit} cannot be written: {reason}") from error
-    with closing(audit):
-        yield audit
+    with nullcontext() if audit is None else closing(audit):
+        yield NodeFiles(audit, credentials, CertificateNews([], {}))

@@ -22,9 +22,10 @@ from quorate.router.links.network import Network
 from quorate.shards.frontends.monitoring.database import DatabaseProcess
 from quorate.shards.frontends.standby_relay import StandbyPorts, describe_ports
 from quorate.shards.logs import log
-from quorate.shards.node.node import RunningNode, prepare_node, run_node
+from quorate.shards.node.node import RunningNode, prepared_node, run_node
+from quorate.shards.node.parts import NodeFiles
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
-from quorate.shards.node.servers import serve_standby_http
+from quorate.shards.node.servers import serve_standby
 from quorate.shards.replica.interfaces.database_flags import with_schema
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import (
@@ -36,6 +37,7 @@ from quorate.shards.runtime.process.config import (
     address_text,
 )
 from quorate.shards.runtime.process.faults import keep_running
+from quorate.shards.runtime.process.listeners import check_ports
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.connection import DatabaseConnection
@@ -73,16 +75,17 @@ async def run_on_database(
     """
     raise_descriptor_limit()
     platform = SystemPlatform()
-    await prepare_node(config, platform.network)
-    settings = RoleSettings(
-        config.name,
-        address_text(config.advertise),
-        VERSION,
-        takeover_ms=round(database.takeover_s * 1000),
-        is_lossless=database.is_lossless,
-        ports=describe_ports(config),
-    )
     with ExitStack() as opened:
+        files = opened.enter_context(prepared_node(config))
+        await check_ports(config, platform.network)
+        settings = RoleSettings(
+            config.name,
+            address_text(config.advertise),
+            VERSION,
+            takeover_ms=round(database.takeover_s * 1000),
+            is_lossless=database.is_lossless,
+            ports=describe_ports(config),
+        )
         try:
             sizes = StoreSettings(cache_bytes=config.store_cache_bytes, owns_process=config.owns_process)
             cache = opened.enter_context(closing(CacheDirectory(database.cache, sizes)))
@@ -90,7 +93,7 @@ async def run_on_database(
             text = with_schema(str(error), database.schema)
             raise (DirectoryInUse if isinstance(error, InUse) else StartError)(text) from error
         connection = opened.enter_context(closing(DatabaseConnection(database.url, database.takeover_s)))
-        host = _Host(cache, database.schema)
+        host = _Host(cache, database.schema, files)
         journal = PostgresJournal(connection, database.schema)
         roles = Roles(journal, host, settings, platform.clock, platform.random, seen=cache.seen)
         host.after_report += FullDisk(roles).check, Migration(journal, roles, host.changed).step
@@ -161,7 +164,8 @@ class _Syncs(SyncRequests):
 class _Host:
     """See :class:`quorate.shards.storage.database.roles.Host`. Only :meth:`run` runs on the event loop."""
 
-    def __init__(self, cache: CacheDirectory, schema: str) -> None:
+    def __init__(self, cache: CacheDirectory, schema: str, files: NodeFiles) -> None:
+        self._files: Final = files
         self._cache: Final = cache
         self._schema: Final = schema
         self._loop: Final = trio.lowlevel.current_trio_token()
@@ -177,7 +181,7 @@ class _Host:
         """Runs the node whenever the roles want it, and a standby's ports in between."""
         while True:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(serve_standby_http, config, process)
+                nursery.start_soon(serve_standby, config, process, self._files)
                 nursery.start_soon(keep_running, "passing connections on", ports.run)
                 tenure = await self._starts.receive()
                 nursery.cancel_scope.cancel()
@@ -185,7 +189,8 @@ class _Host:
             try:
                 with tenure.scope:
                     async with trio.open_nursery() as nursery:
-                        run = partial(run_node, node, platform=_Platform(tenure, process, ports))
+                        platform = _Platform(tenure, process, ports)
+                        run = partial(run_node, node, platform=platform, prepared=self._files)
                         running = tenure.running = await nursery.start(run)
                         nursery.start_soon(beside, running)
             finally:

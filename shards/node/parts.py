@@ -51,6 +51,14 @@ DESCRIPTORS_KEPT: Final = 1024
 """File descriptors that are reserved for the store, the peers and the listeners."""
 
 
+class NodeFiles(NamedTuple):
+    """The files that a process opens once, even if it runs the node several times."""
+
+    audit: AuditFile | None
+    credentials: Credentials | None
+    certificates: CertificateNews
+
+
 class Resources(NamedTuple):
     """Everything that a node opens before it builds its parts."""
 
@@ -60,6 +68,7 @@ class Resources(NamedTuple):
     poller: Poller
     audit: AuditFile | None
     credentials: Credentials | None
+    certificates: CertificateNews
 
 
 class Parts:
@@ -71,7 +80,7 @@ class Parts:
         self.resources: Final = resources
         self.address: Final = identity.info.client_address
         self.ready: Final = trio.Event()
-        self.certificates: Final = CertificateNews([], {})
+        self.certificates: Final = resources.certificates
         self.description: Final = SelfDescription(config, platform.usage)
         self._has_peers = False
 

@@ -15,10 +15,10 @@ import trio
 from quorate.router.links.network import SYSTEM
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Gate
-from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
-from quorate.shards.node.maintenance import follow_files
-from quorate.shards.node.parts import Parts
-from quorate.shards.runtime.process.config import NodeConfig, address_text, credentials_of
+from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
+from quorate.shards.node.maintenance import follow_files, keep_audit
+from quorate.shards.node.parts import NodeFiles, Parts
+from quorate.shards.runtime.process.config import NodeConfig, address_text
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.listeners import Endpoint, Server, admin_needs_tls, listening
 
@@ -47,6 +47,8 @@ class Servers:
         if grpc is not None:
             self.by_endpoint[Endpoint("--grpc", config.grpc)] = grpc
             self.grpc_ports.append(grpc.port)
+        for port in self.grpc_ports:
+            parts.engine.count_callers(port.callers)
 
 
 def import_servers(config: NodeConfig) -> None:
@@ -133,8 +135,22 @@ def _grpc_api(parts: Parts) -> GrpcPort:
     )
 
 
-async def serve_standby_http(config: NodeConfig, standby: OnDatabase) -> None:
-    """Serves ``--admin`` and ``--health`` for a process whose node does not run, until cancelled."""
+async def serve_standby(config: NodeConfig, standby: OnDatabase, files: NodeFiles) -> None:
+    """Keeps the files of a process whose node does not run up to date, and serves its ``--admin`` and
+    ``--health``, until cancelled."""
+    gate = Gate(credentials=files.credentials)
+    async with trio.open_nursery() as nursery:
+        if files.credentials is not None:
+            follow = partial(
+                follow_files, files.credentials, config.advertise[:1], (gate,), files.certificates
+            )
+            nursery.start_soon(keep_running, "reading the certificates", follow)
+        if files.audit is not None:
+            nursery.start_soon(keep_running, "writing the audit log", partial(keep_audit, files.audit))
+        await _serve_standby_http(config, standby, gate)
+
+
+async def _serve_standby_http(config: NodeConfig, standby: OnDatabase, gate: Gate) -> None:
     if config.admin is None and config.health is None:
         return
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
@@ -142,15 +158,11 @@ async def serve_standby_http(config: NodeConfig, standby: OnDatabase) -> None:
     admin, health = Endpoint("--admin", config.admin), Endpoint("--health", config.health)
     async with listening((admin, health), SYSTEM) as listeners, trio.open_nursery() as nursery:
         if config.admin is not None:
-            credentials = credentials_of(config) if admin_needs_tls(config, config.admin) else None
             hosts = host_names(config.advertise[0], config.admin[0])
-            gate = Gate(credentials=credentials)
-            server = HttpPort(None, hosts, gate, needs_tls=credentials is not None, standby=standby)
+            server = HttpPort(
+                None, hosts, gate, needs_tls=admin_needs_tls(config, config.admin), standby=standby
+            )
             nursery.start_soon(server.run, listeners[admin])
-            if credentials is not None:
-                news = CertificateNews([], {})
-                follow = partial(follow_files, credentials, config.advertise[:1], (gate,), news)
-                nursery.start_soon(keep_running, "reading the certificates", follow)
         if config.health is not None:
             hosts = host_names(config.advertise[0], config.health[0])
             server = HttpPort(None, hosts, only_health=True, standby=standby)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,10 @@ import quorate
 import quorate.blocking
 from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, SessionLost
 from quorate.testing import Cluster, cluster
+from tests.helpers.devprocess import Dev, free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.languages.api import Api
 
 pytestmark = pytest.mark.cluster
 
@@ -362,6 +365,17 @@ def test_clients_without_a_user_are_listed_before_access_control_is_switched_on(
     assert (shown["on"], shown["you"], list(shown["without_user"])) == (False, "root", ["127.0.0.1"])
     secured.run("access", "on")
     assert json.loads(secured.run("access", "show", "-w", "json"))["without_user"] == {}
+
+
+@pytest.mark.long("gate")
+def test_callers_of_the_grpc_api_are_listed_by_their_connections() -> None:
+    """They share one client inside the node, which ends when they are idle."""
+    port = free_port(1)
+    with Dev("--grpc", str(port), groups=1) as dev, ExitStack() as stack:
+        client = stack.enter_context(quorate.blocking.connect(dev.wait_for(r"ready: (\S+)")[1]))
+        for _ in range(5):
+            stack.enter_context(Api(f"127.0.0.1:{port}", "")).call("Map.Size", "users")
+        assert client.status()["without_user"]["127.0.0.1"] >= 5
 
 
 def test_the_last_administrator_stays_and_access_control_can_be_switched_off(secured: Secured) -> None:

@@ -1,5 +1,7 @@
 """Standbys take over from a process that is killed, stopped or frozen, and programs go on."""
 
+import inspect
+import shutil
 import signal
 import subprocess
 import sys
@@ -8,6 +10,7 @@ import pytest
 
 import quorate.blocking
 from quorate.bench.verify.workloads.machine import Tally
+from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -131,3 +134,33 @@ def test_a_server_that_takes_backslashes_for_escapes_keeps_a_journal(cluster, se
         cluster.end(0, signal.SIGKILL)
         assert client.counter("visits").add(1) == 1
         assert client.status()["database"]["errors"] == 0
+
+
+@pytest.mark.long("faults")
+def test_files_that_have_become_unusable_stop_neither_a_takeover_nor_a_return(
+    cluster, server, tmp_path, monkeypatch
+):
+    own = tmp_path / "own"
+    create_ca(own, 100)
+    create_node(own, "app", ["127.0.0.1"], 100)
+    imports = "from quorate import StateMachine, StateTable, command, query\n"
+    (own / "tally.py").write_text(imports + inspect.getsource(Tally))
+    monkeypatch.chdir(own)
+    files = {"tls-ca": "ca.crt", "tls-cert": "app.crt", "tls-key": "app.key", "audit": "audit"}
+    for number in range(2):
+        cluster.start(number, "--machine=tally", *(f"--{flag}={own / name}" for flag, name in files.items()))
+    create_node(own, "app", ["127.0.0.1"], 100, force=True)
+    cluster.wait_for_log(1, "certificates reloaded")
+    kept = shutil.move(own, tmp_path / "kept")
+    url = cluster.url.replace("quorate:", "quorates:")
+    tls = quorate.Tls(kept / "ca.crt", kept / "app.crt", kept / "app.key")
+    with quorate.blocking.connect(url, tls=tls, session_timeout=GUARD_S) as client:
+        tally = client.machine("tally", kind=Tally)
+        cluster.end(0)
+        assert tally.call("add", 3, timeout=GUARD_S) == 3
+        server.stop(signal.SIGINT)
+        try:
+            cluster.wait_for_log(1, "the node stops serving")
+        finally:
+            server.start()
+        assert tally.call("add", 4, timeout=GUARD_S) == 7

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
@@ -42,6 +42,7 @@ class Status:
     """Describes a node."""
 
     __slots__ = (
+        "_api_callers",
         "_callers",
         "_cluster",
         "_connected",
@@ -62,6 +63,7 @@ class Status:
         connected_peers: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels],
         callers: Mapping[int, Caller],
+        api_callers: Sequence[Callable[[], list[Caller]]],
         counters: Callable[[], Counters],
         snapshots: Callable[[GroupId], list[Transfer]],
         differing: Callable[[], list[DifferingGroup]],
@@ -73,6 +75,7 @@ class Status:
         self._connected: Final = connected_peers
         self._levels: Final = levels
         self._callers: Final = callers
+        self._api_callers: Final = api_callers
         self._counters: Final = counters
         self._snapshots: Final = snapshots
         self._differing: Final = differing
@@ -176,7 +179,11 @@ class Status:
         the name in their certificate if they have one."""
         cluster = self._cluster.state
         access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
-        found = [one for one in self._callers.values() if denial_of(access, one) is not None]
+        # A recent caller of the etcd or gRPC API is in both.
+        callers = Counter(self._callers.values()) | Counter(
+            [one for of_port in self._api_callers for one in of_port()]
+        )
+        found = [one for one in callers.elements() if denial_of(access, one) is not None]
         addresses = Counter(one.address for one in found)
         names = Counter(one.user for one in found if one.user and not one.token)
         return addresses, names

@@ -119,6 +119,7 @@ class Link:
     __slots__ = (
         "_admitted_calls",
         "_direct",
+        "_has_called",
         "_held_bytes",
         "_http",
         "_is_sending",
@@ -166,6 +167,7 @@ class Link:
         self._admitted_calls: set[Call] = set()
         """Calls that began before the gate took its admission back. Refusing one would say that it has had no
         effect."""
+        self._has_called = False
         self._peer = Peer(caller, number, "", False)
         """The caller of the last call."""
         self._direct: Final = direct
@@ -207,9 +209,15 @@ class Link:
         """The protocol that carries the client's plain requests."""
         return self.connection if self._plain is None else self._plain
 
+    @property
+    def last_peer(self) -> Peer | None:
+        """The caller of the last call, if there was one."""
+        return self._peer if self._has_called else None
+
     def peer(self, call: Call) -> Peer:
         """The caller of a call."""
         request, last = call.request, self._peer
+        self._has_called = True
         if request.token != last.token or request.needs_leader != last.needs_leader:
             self._peer = Peer(last.caller, last.connection, request.token, request.needs_leader)
         return self._peer

@@ -329,6 +329,11 @@ class Port:
             self._admit(client, found)
         return None
 
+    def callers(self) -> list[Caller]:
+        """The caller of each connection's last call, if the gate accepts it."""
+        found = [self._look(one, peer) for link, one in self._open.items() if (peer := link.last_peer)]
+        return [one for one in found if isinstance(one, Caller)]
+
     def _look(self, client: _Client, peer: Peer) -> Caller | Denial | None:
         # Admission only lifts limits, so it need not wait for news. Each method asks the gate again.
         found = self.door.gate.look(peer.caller, peer.token, needs_news=False)
