@@ -320,10 +320,15 @@ class Guard:
         # Every browser names a host. Checks by HTTP 1.0, such as HAProxy's, need not.
         host = headers.get(b"host", b"localhost").decode("latin-1")
         size = headers.get(b"content-length", b"0")
+        # In HTTP/2 a body needs neither header. Only POST requests have theirs read.
+        is_unbounded = (scope["http_version"], scope["method"]) == (
+            "2",
+            "POST",
+        ) and b"content-length" not in headers
         refusal: Response | None = None
         if not self._is_own(host):
             refusal = _plain(f"this node is not known as {host!r}: use its address\n", 421)
-        elif b"transfer-encoding" in headers:
+        elif b"transfer-encoding" in headers or is_unbounded:
             refusal = _plain("the request needs a content-length\n", 411)
         elif not size.isdigit() or int(size) > BODY_BYTES_MAX:
             refusal = _plain(f"the request may have a body of up to {BODY_BYTES_MAX} bytes\n", 413)

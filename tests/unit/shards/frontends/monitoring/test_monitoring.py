@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, cast
 
+import h2.connection
 import pytest
 import trio
 import trio.lowlevel
@@ -153,6 +154,19 @@ async def test_requests_for_other_hosts_and_with_large_bodies_are_refused() -> N
         assert (await ask(port, "/livez", "content-length: 1000000"))[0] == 413
         assert (await ask(port, "/livez", "transfer-encoding: chunked"))[0] == 411
         assert (await ask(port, "/livez", "x-long: " + "x" * 100_000))[0] in (400, 431)
+
+
+async def test_a_body_over_http_2_needs_a_length_too() -> None:
+    client = h2.connection.H2Connection()
+    client.initiate_connection()
+    client.send_headers(1, [(":method", "POST"), (":scheme", "http"), (":path", "/"), (":authority", "n1")])
+    answers = []
+    async with served("n1") as port, await trio.open_tcp_stream("127.0.0.1", port) as stream:
+        await stream.send_all(client.data_to_send())
+        async for data in stream:
+            if answers := [one for one in client.receive_data(data) if hasattr(one, "headers")]:
+                break
+    assert dict(answers[0].headers)[b":status"] == b"411"
 
 
 async def test_a_load_balancers_check_needs_no_host() -> None:
