@@ -196,6 +196,18 @@ def test_after_an_outage_one_run_is_sent_and_the_others_are_listed(
     assert shop.runs == [("shop.report", 1)]
 
 
+def test_an_entry_that_is_removed_and_put_within_one_tick_waits_for_its_time(shop: Shop) -> None:
+    shop.timetable.put("report", "shop.report", cron="0 4 * * *")
+    scheduler = shop.sender({})
+    shop.later(scheduler, hours=2)
+    shop.timetable.remove("report")
+    shop.timetable.put("report", "shop.report", cron="0 13 * * *")
+    shop.tick(shop.timetable.last_runs, scheduler)
+    assert shop.runs == []
+    shop.later(scheduler, days=1)
+    assert shop.runs == [("shop.report", 1)]
+
+
 def test_an_entry_that_returns_waits_for_its_time(shop: Shop) -> None:
     entries = {"night": {"task": "shop.night", "schedule": crontab(0, 4)}}
     shop.sender(entries).close()

@@ -216,7 +216,9 @@ class Scheduler(SendsOnce):
 
     def _read_changes(self) -> None:
         for name in self._mirror.update():
-            self._added.pop(name, None)
+            is_known = self._added.pop(name, None) is not None
+            if is_known and self._stored.runs.get(LAST + name, timeout=CALL_TIMEOUT_S) is None:
+                self._last_runs.pop(name, None)  # It was removed, and may be back within the same tick.
             if (stored := self._mirror.entries.get(name)) is None:
                 continue
             try:

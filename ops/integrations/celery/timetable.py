@@ -181,8 +181,11 @@ class Timetable:
         Give either ``every``, in seconds, or ``cron``: minute, hour, day, month and weekday, as Celery's
         ``crontab`` reads them. Unlike in a crontab file, Sunday is only 0 or ``sun``, and day and weekday
         must both match: ``0 4 1-7 * mon`` is the first Monday. ``timezone`` is that of ``cron``, by default
-        the app's. ``options`` are those of ``apply_async``. A replaced entry keeps its last run. Raises
-        ValueError for an invalid field, and TypeError for what a map cannot store.
+        the app's. ``options`` are those of ``apply_async``. Raises ValueError for an invalid field, and
+        TypeError for what a map cannot store.
+
+        A replaced entry keeps its last run, so it runs at once if its new schedule was due since then. To
+        make it wait for its next time, :meth:`remove` it first.
         """
         check_name(name)
         if isinstance(args, str | bytes):
