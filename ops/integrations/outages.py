@@ -8,6 +8,7 @@ multiply the wait.
 from __future__ import annotations
 
 import logging
+import math
 import os
 import sys
 import threading
@@ -153,6 +154,13 @@ def call_later(seconds: float, function: Callable[[], object]) -> None:
     timer = threading.Timer(seconds, function)
     timer.daemon = True
     timer.start()
+
+
+def default_timeout(seconds: float) -> float:
+    """The timeout of a call for which the user has set none. A task outwaits any outage, as its worker does
+    with its result. If it gave up, Celery would acknowledge it, and drop its retry or the rest of its chain.
+    """
+    return math.inf if is_in_task() else seconds
 
 
 def is_in_task() -> bool:

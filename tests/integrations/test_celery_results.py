@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 import multiprocessing
 import pickle
+import signal
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -15,7 +17,7 @@ from typing import Any
 import pytest
 from celery import Celery, chord, group, states
 from celery.app.task import Context
-from celery.exceptions import ChordError, ImproperlyConfigured
+from celery.exceptions import ChordError, ImproperlyConfigured, SoftTimeLimitExceeded
 from celery.exceptions import TimeoutError as WaitTimeout
 from kombu.exceptions import EncodeError
 
@@ -331,6 +333,31 @@ def test_calls_of_a_program_end_when_the_cluster_is_down(make_app: MakeApp, quor
         result.ready()
 
 
+def test_a_soft_time_limit_spares_a_task_that_only_waits_to_store_its_result(app, quorate_cluster):
+    def exceeded(*_):
+        quorate_cluster.heal()
+        raise SoftTimeLimitExceeded
+
+    _, (only,) = start_chord(app, 1)
+    for node in quorate_cluster.nodes:
+        node.freeze()
+    limit = threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1])
+    encode = app.backend.encode_result
+
+    def start_limit(*arguments):
+        app.backend.encode_result = encode
+        limit.start()
+        return encode(*arguments)
+
+    app.backend.encode_result = start_limit
+    previous = signal.signal(signal.SIGUSR1, exceeded)
+    try:
+        finish(app, only, 7)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert [body.args for body in sent(app)] == [[[7]]]
+
+
 # --- Chords ---------------------------------------------------------------------------------------------
 
 
@@ -342,6 +369,36 @@ def test_a_chord_counts_a_task_once_however_often_it_runs(app: Celery) -> None:
     for request in (second, second, first, third):
         finish(app, request, "b")
     assert [body.args for body in sent(app)] == [[["a", "b", "c"]]]
+
+
+@pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "ignored"])
+@pytest.mark.parametrize("groups", ["abc", "aaa"], ids=["new chords", "one chord sent again"])
+def test_a_chord_gets_no_result_of_an_earlier_task_with_the_same_id(app, groups, is_stored):
+    app.backend.mark_as_done("first", "outside of any chord")
+    for number, name in enumerate(groups):
+        header = [app.signature("part", task_id=one) for one in ("first", "second")]
+        result = chord(header, app.signature("body"), app=app)()
+        first, second = sent(app)
+        app.backend.apply_chord((name, result.parent.results), None)
+        app.backend.set_chord_size(name, 2)
+        first.group = second.group = name
+        for value in (number, "repeated"):
+            app.backend.mark_as_done(first.id, value, first, store_result=is_stored)
+        if number < 2:
+            finish(app, second, -number)
+            assert [body.args for body in sent(app)] == [[[number, -number]]]
+    if groups == "abc":  # Its pool process dies.
+        app.backend.count_if_succeeded(second, is_skipped=False)
+    app.backend.mark_as_failure(second.id, KeyError(), request=second)
+    with pytest.raises(ChordError, match="raised KeyError"):
+        app.AsyncResult(result.id).get(GUARD_S)
+
+
+def test_a_chord_gets_what_a_task_returns_after_it_has_reported_success(app):
+    _, (only,) = start_chord(app, 1)
+    app.backend.store_result(only.id, {"done": 100}, states.SUCCESS, request=only)
+    finish(app, only, 7)
+    assert [body.args for body in sent(app)] == [[[7]]]
 
 
 def test_runs_of_the_last_task_at_the_same_time_send_one_body(app: Celery) -> None:

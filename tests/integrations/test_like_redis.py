@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -22,6 +23,7 @@ from celery.exceptions import TimeoutError as WaitTimeout
 from django.utils.module_loading import import_string
 from kombu.exceptions import OperationalError
 
+from quorate.ops.integrations.celery.broker.options import Options
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.integrations.systems import Quorate, Redis
 
@@ -196,7 +198,10 @@ def test_remote_control_fails_in_an_outage(system: Any) -> None:
 
 
 @only_quorate
-def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any) -> None:
+@pytest.mark.parametrize(
+    "down_s", [0, Options().call_timeout + 5], ids=["short", "beyond the default timeout"]
+)
+def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any, down_s: float) -> None:
     system.app(broker_connection_timeout=2, task_publish_retry=False)
     worker, app = system.worker(*ALONE), system.app(broker_connection_timeout=GUARD_S)
     sending = app.tasks["send_when_told"].delay()
@@ -204,6 +209,7 @@ def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any) -> 
     system.take_down()
     system.ledger.write_text("send")
     wait_until(lambda: "Connection to broker lost" in worker.log.read_text())
+    time.sleep(down_s)  # The length of the outage.
     system.bring_back()
     assert app.AsyncResult(sending.get(GUARD_S)).get(GUARD_S) == 1
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from celery import maybe_signature, signals, states
 from celery.backends.base import BaseKeyValueStoreBackend
-from celery.exceptions import ChordError, ImproperlyConfigured
+from celery.exceptions import ChordError, ImproperlyConfigured, SoftTimeLimitExceeded
 from celery.exceptions import TimeoutError as WaitTimeout
 from celery.result import ResultSet
 from kombu.exceptions import EncodeError
@@ -24,6 +24,7 @@ from quorate.ops.integrations.celery.results.chords import (
     DONE_SECONDS,
     Chords,
     Shape,
+    copy_key,
     guard_chord_task,
     ids_in,
     shape_of,
@@ -31,7 +32,7 @@ from quorate.ops.integrations.celery.results.chords import (
 from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
 from quorate.ops.integrations.clients import Shared, check_options, time_to_live, until_replaced
-from quorate.ops.integrations.outages import outage_of
+from quorate.ops.integrations.outages import default_timeout, outage_of
 from quorate.ops.integrations.parts import LargeMap
 from quorate.primitives.errors import TooLarge
 from quorate.router.blocking.handles_generated import Client
@@ -39,6 +40,7 @@ from quorate.router.blocking.handles_generated import Client
 Meta = dict[str, Any]
 """Celery's record of a task: ``status``, ``result``, ``traceback`` and more."""
 
+CALL_SECONDS: Final = 30.0
 FIRST_READ_SECONDS: Final = 1.0
 """A wait with a shorter limit gives its first read this long, so that it finds a finished task."""
 LOOK_SECONDS: Final = 5.0
@@ -59,9 +61,9 @@ class Options:
     """The name of the map that holds results, groups and chords."""
     global_keyprefix: str | None = None
     """A prefix for all keys, as in Celery's other backends."""
-    call_timeout: float | None = 30.0
+    call_timeout: float | None = CALL_SECONDS
     """Seconds that a call such as ``result.state`` or ``forget()`` waits for the cluster. None: no limit.
-    Unless it is given, calls outside tasks also fail once the cluster is down; see ``outages``."""
+    Unless it is given, tasks wait without a limit, and other callers fail once the cluster is down."""
     store_timeout: float | None = None
     """Seconds that a worker waits for the cluster to store a state or to count a task of a chord. By default
     there is no limit, because a worker that gives up loses the result."""
@@ -94,6 +96,8 @@ class _Thread(threading.local):
     key: str | None = None
     """The key of the task whose state it stored."""
     state: str | None = None
+    is_stored = False
+    """False if the key has kept an earlier success instead."""
     payload: str | bytes | None = None
     """The encoded state, if it is small and may be replaced."""
 
@@ -176,12 +180,11 @@ class Backend(BaseKeyValueStoreBackend):
         self, client: Client, method: Callable[..., Any], /, *arguments: Any, **options: Any
     ) -> Any:
         """Makes a call of ``client`` for a program that waits for it."""
-        call = partial(retrying, self._options.call_timeout, method, *arguments, **options)
         if not self._heeds_outages:
-            return call()
+            return retrying(self._options.call_timeout, method, *arguments, **options)
         outage = outage_of(client, self._options.map)
         with outage.heeded(self.app.conf.broker_connection_timeout, BackendDown):
-            return call()
+            return retrying(default_timeout(CALL_SECONDS), method, *arguments, **options)
 
     def get(self, key: str) -> Any:
         """Returns the payload under a key, or None."""
@@ -205,6 +208,15 @@ class Backend(BaseKeyValueStoreBackend):
         self._ask(LargeMap.set_ttl, key, time_to_live(value or None))
 
     # --- Storing states ---------------------------------------------------------------------------------
+
+    def mark_as_done(self, *arguments: Any, **options: Any) -> None:
+        """Stores the result of a task that has returned. Its soft time limit no longer applies, but the pool
+        still signals that once, as during an outage."""
+        self._thread.state = None  # It may be of an earlier task with this id, if this one stores nothing.
+        try:
+            super().mark_as_done(*arguments, **options)
+        except SoftTimeLimitExceeded:
+            super().mark_as_done(*arguments, **options)
 
     def _store_result(
         self,
@@ -252,7 +264,7 @@ class Backend(BaseKeyValueStoreBackend):
                 return self._put(large, key, previous, value, ttl)
 
         is_stored = self._large.call(partial(self._insist, put))
-        last.key, last.state = key, state
+        last.key, last.state, last.is_stored = key, state, is_stored
         last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
 
     def _put(
@@ -398,16 +410,24 @@ class Backend(BaseKeyValueStoreBackend):
         """Counts a finished task of a header. After the last one, sends the body or fails it."""
         if not request.id or not request.group:
             return
-        if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
-            # The task ignores its result, but the body needs it.
+
+        def store(key: str) -> None:
             meta = {"task_id": request.id, "status": state, "result": self.encode_result(result, state)}
-            self._store(self._ignored_key(request.group, request.id), meta, self._chord_ttl or DONE_SECONDS)
+            self._store(key, meta, self._chord_ttl or DONE_SECONDS)
+
+        if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
+            store(self._ignored_key(request.group, request.id))  # The body needs even an ignored result.
+        if not self._thread.is_stored:
+            self._chords.call(Chords.keep_copy, self.get_key_for_chord(request.group), request.id, store)
         self._count(request)
 
-    def count_if_succeeded(self, request: Any) -> None:
-        """Counts a task of a header whose success is stored, in case its process died before it could."""
-        if request.group and self.get_state(request.id) == states.SUCCESS:
-            self._count(request)
+    def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
+        """Counts a task of a header whose success is stored, in case its process died before it could.
+        ``is_skipped``: Celery does not run the task even if that success belongs to another chord."""
+        if request.group:
+            meta = self.get_task_meta(request.id)
+            if meta["status"] == states.SUCCESS and (is_skipped or meta.get("group_id") == request.group):
+                self._count(request)
 
     def _ignored_key(self, group_id: str, task_id: str) -> str:
         return str(self.get_key_for_chord(group_id, f".result.{task_id}"))
@@ -416,10 +436,10 @@ class Backend(BaseKeyValueStoreBackend):
         key = self.get_key_for_chord(request.group)
         self._chords.call(Chords.count, key, request.id, partial(self._send_body, request))
 
-    def _send_body(self, request: Any, header: Shape | None) -> None:
+    def _send_body(self, request: Any, run: int, header: Shape | None) -> None:
         body = maybe_signature(request.chord, app=self.app)
         try:
-            values = self._header_values(request.group, header)
+            values = self._header_values(request.group, run, header)
             try:
                 # Since Celery 5.7 this pauses between the attempts to publish.
                 getattr(self.app.amqp, "_retry_publish", operator.call)(body.delay, values)
@@ -429,14 +449,16 @@ class Backend(BaseKeyValueStoreBackend):
             logger.exception("Chord %r raised: %r", request.group, error)
             self.chord_error_from_stack(body, error)
 
-    def _header_values(self, group_id: str, header: Shape | None) -> list[Any]:
+    def _header_values(self, group_id: str, run: int, header: Shape | None) -> list[Any]:
         """Returns the argument of a chord's body. Raises ChordError if a task failed or has no result."""
         remedy = "raise result_chord_expires (result_expires before Celery 5.7)"
         if header is None:
             raise ChordError(f"chord {group_id} expired before its header finished: {remedy}")
         ids = list(ids_in(header))
-        metas = self._finished({self.get_key_for_task(one): one for one in ids})
-        metas |= self._finished({self._ignored_key(group_id, one): one for one in ids if one not in metas})
+        copy_of = partial(copy_key, self.get_key_for_chord(group_id), run)
+        metas: dict[str, Meta] = {}
+        for key_of in (copy_of, partial(self._ignored_key, group_id), self.get_key_for_task):
+            metas |= self._finished({key_of(one): one for one in ids if one not in metas})
 
         def value(part: str | Shape) -> Any:
             if not isinstance(part, str):

@@ -67,7 +67,7 @@ class Channel(StdChannel):
         self.deliveries: Final = Deliveries(self, connection.inbox, connection.read_parts)
         self.takes_late_acknowledgements = False
         """Whether an acknowledgement still removes a message after the channel has closed."""
-        self._timeout: Final = connection.options.call_timeout
+        self._options: Final = connection.options
         connection.channels.append(self)
 
     @property
@@ -167,7 +167,7 @@ class Channel(StdChannel):
             with connection.inbox.changed:
                 return len(local), 0
         connection.flush()
-        stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
+        stats = connection.topology.work_queue(queue).stats(timeout=self._options.timeout)
         return stats.ready, stats.waiting
 
     @_calling
@@ -201,7 +201,7 @@ class Channel(StdChannel):
             with connection.inbox.changed:
                 return local.clear()
         connection.flush()
-        count = connection.topology.work_queue(queue).clear(waiting_only=True, timeout=self._timeout)
+        count = connection.topology.work_queue(queue).clear(waiting_only=True, timeout=self._options.timeout)
         self._tidy(queue)
         return count or 0
 
@@ -209,8 +209,8 @@ class Channel(StdChannel):
         """Removes the parts and the notes of the messages that were removed from a queue."""
         connection = self._open
         name = connection.topology.name_of(queue)
-        connection.parts.discard_unused(lambda owner: owner["queue"] == name, timeout=self._timeout)
-        connection.delayed.forget_queue(queue, self._timeout)
+        connection.parts.discard_unused(lambda owner: owner["queue"] == name, timeout=self._options.timeout)
+        connection.delayed.forget_queue(queue, self._options.timeout)
 
     @_calling
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> int:
@@ -221,7 +221,7 @@ class Channel(StdChannel):
                 raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
             return connection.local_queues.delete(queue)
         connection.flush()
-        stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
+        stats = connection.topology.work_queue(queue).stats(timeout=self._options.timeout)
         if if_empty and stats.ready + stats.delayed + stats.assigned:
             raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
         if if_unused and stats.waiting + stats.assigned:
@@ -262,7 +262,7 @@ class Channel(StdChannel):
         **_: Any,
     ) -> None:
         """Returns when a majority of each queue's replicas has the message on disk."""
-        publisher, limit = self._open.publisher, confirm_timeout or timeout or self._timeout
+        publisher, limit = self._open.publisher, confirm_timeout or timeout or self._options.timeout
         publisher.publish(message, exchange or "", routing_key or "", mandatory=mandatory, timeout=limit)
 
     # --- Receiving ------------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class Channel(StdChannel):
         connection.free_replies(queue)
         connection.flush()
         tasks = connection.topology.work_queue(queue)
-        task = tasks.try_take(timeout=self._timeout)
+        task = tasks.try_take(timeout=self._options.timeout)
         return None if task is None else SharedDelivery(connection.outcomes, tasks, task)
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:

@@ -9,6 +9,7 @@ from difflib import get_close_matches
 from typing import Any, Final
 
 from quorate.ops.integrations.clients import CLIENT_OPTIONS
+from quorate.ops.integrations.outages import default_timeout
 
 _OF_KOMBU: Final = (
     "callback",
@@ -41,6 +42,12 @@ class Options:
     together: tuple[tuple[str, str], ...] = ()
     """Queues, each with the key that co-locates it, so that a transaction can send a task. Users give a
     dict."""
+    _has_timeout: bool = False
+
+    @property
+    def timeout(self) -> float:
+        """The timeout of a call that the calling thread makes now."""
+        return self.call_timeout if self._has_timeout else default_timeout(self.call_timeout)
 
     def __post_init__(self) -> None:
         if not isinstance(self.prefix, str) or not self.prefix.isprintable():
@@ -63,7 +70,7 @@ def _invalid(name: str, value: object, wanted: str) -> ValueError:
 
 def read_options(given: Mapping[str, Any]) -> Options:
     """Returns the broker's options. Raises ValueError for an unknown name or an invalid value."""
-    own = [field.name for field in fields(Options)]
+    own = [field.name for field in fields(Options) if not field.name.startswith("_")]
     known = [*own, *CLIENT_OPTIONS]
     for name in given:
         if name not in (*known, *_OF_KOMBU, *_WITHOUT_EFFECT):
@@ -73,7 +80,8 @@ def read_options(given: Mapping[str, Any]) -> Options:
     keys = given.get("together", {})
     if not isinstance(keys, Mapping) or not all(isinstance(x, str) and x for x in (*keys, *keys.values())):
         raise _invalid("together", keys, "a dict of queues and their keys, such as {'shipping': 'shop'}")
-    return Options(**{name: given[name] for name in own if name in given} | {"together": (*keys.items(),)})
+    chosen = {name: given[name] for name in own if name in given} | {"together": (*keys.items(),)}
+    return Options(**chosen, _has_timeout="call_timeout" in given)
 
 
 def read_url(client: Any) -> str:

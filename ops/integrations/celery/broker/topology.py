@@ -92,7 +92,6 @@ class Topology:
     def __init__(self, client: Client, options: Options) -> None:
         self._client: Final = client
         self._options: Final = options
-        self._timeout: Final = options.call_timeout
         self._map: Final = client.sorted_map(f"{options.prefix}topology", pinned=True)
         self._exchanges: Final[dict[str, tuple[str, set[tuple[str, str]]]]] = {}
         """The exchanges that this connection has declared: the type, and the keys and queues it has bound."""
@@ -125,19 +124,19 @@ class Topology:
     def _below(self, *parts: str) -> Iterator[tuple[list[str], Any]]:
         """Yields the entries below a path, each with the remaining parts of its key."""
         prefix = _path(*parts, "")
-        for key, value in self._map.prefix(prefix, timeout=self._timeout):
+        for key, value in self._map.prefix(prefix, timeout=self._options.timeout):
             yield [unquote(part) for part in str(key).removeprefix(prefix).split("/")], value
 
     def _set(self, key: str, value: Any) -> bool:
         """Writes only if the entry differs, and returns whether it did: most declarations repeat others."""
-        entry = self._map.entry(key, timeout=self._timeout)
+        entry = self._map.entry(key, timeout=self._options.timeout)
         if entry is not None and entry.value == value:
             return False
-        self._map.put(key, value, timeout=self._timeout)
+        self._map.put(key, value, timeout=self._options.timeout)
         return True
 
     def _remove(self, *parts: str) -> None:
-        self._map.remove(_path(*parts), timeout=self._timeout)
+        self._map.remove(_path(*parts), timeout=self._options.timeout)
 
     # --- Exchanges and bindings -----------------------------------------------------------------------
 
@@ -157,8 +156,8 @@ class Topology:
 
     def _create_exchange(self, exchange: str, kind: str) -> None:
         key = _path("exchange", exchange, "type")
-        if self._map.get(key, timeout=self._timeout) is None:
-            self._map.put_if_absent(key, kind, timeout=self._timeout)
+        if self._map.get(key, timeout=self._options.timeout) is None:
+            self._map.put_if_absent(key, kind, timeout=self._options.timeout)
 
     def _declare_again(self, exchange: str) -> None:
         """Repeats this connection's declarations, which kombu does not, after a deletion or a restore."""
@@ -172,7 +171,7 @@ class Topology:
         """Returns an exchange's type. Raises NotFound."""
         if exchange in self._exchanges:
             return self._exchanges[exchange][0]
-        kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._timeout)
+        kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._options.timeout)
         if kind is None:
             raise _no_exchange(exchange)
         return str(kind)
@@ -222,7 +221,7 @@ class Topology:
     def _deserted(self, queues: set[str]) -> list[str]:
         """Returns those with ``auto_delete`` whose consumers have gone."""
         names: dict[Any, str] = {_path("temporary", queue): queue for queue in queues}
-        lives: dict[Any, Any] = self._map.get_many(names, timeout=self._timeout) if names else {}
+        lives: dict[Any, Any] = self._map.get_many(names, timeout=self._options.timeout) if names else {}
         needy = [names[key] for key, life in lives.items() if life.get("needs_user")]
         return [queue for queue in needy if not list(self._below("user", queue))]
 
@@ -243,7 +242,7 @@ class Topology:
     # --- Shared queues --------------------------------------------------------------------------------
 
     def _settings(self, queue: str) -> Any:
-        return self._map.get(_path("queue", queue), timeout=self._timeout)
+        return self._map.get(_path("queue", queue), timeout=self._options.timeout)
 
     def declare_queue(self, queue: str, ttl: float | None, *, is_temporary: bool) -> None:
         """Creates a shared queue, or changes its settings. ``ttl`` is that of its messages."""
@@ -285,9 +284,9 @@ class Topology:
                 self.unbind(exchange, key, queue)
         self._remove("queue", queue)
         try:
-            self.work_queue(queue).delete(timeout=self._timeout)
+            self.work_queue(queue).delete(timeout=self._options.timeout)
         except PermissionDenied:  # Deleting needs the right `admin`. An empty work queue is harmless.
-            self.work_queue(queue).clear(timeout=self._timeout)
+            self.work_queue(queue).clear(timeout=self._options.timeout)
         self._remove("temporary", queue)  # Last, so that a later sweep finishes an interrupted removal.
         self._declared.pop(queue, None)
         self._handles.pop(queue, None)
@@ -299,7 +298,7 @@ class Topology:
         """Registers this connection as a user of a queue, for as long as the session lives."""
         if queue not in self._uses:
             key = _path("user", queue, uuid4().hex)
-            self._map.put(key, is_local, session=True, timeout=self._timeout)
+            self._map.put(key, is_local, session=True, timeout=self._options.timeout)
             self._uses[queue] = key, is_local
 
     def stop_using(self, queue: str) -> None:
@@ -333,7 +332,7 @@ class Topology:
 
     def _start_life(self, queue: str, grace: float, **rules: bool) -> None:
         life: Any = {"grace": grace, "unused": None, **rules}
-        self._map.put(_path("temporary", queue), life, timeout=self._timeout)
+        self._map.put(_path("temporary", queue), life, timeout=self._options.timeout)
 
     def _sweep(self) -> None:
         lives = {parts[0]: life for parts, life in self._below("temporary")}
@@ -358,12 +357,12 @@ class Topology:
                     self.delete_queue(queue)
 
     def _is_empty(self, queue: str) -> bool:
-        stats = self.work_queue(queue).stats(timeout=self._timeout)
+        stats = self.work_queue(queue).stats(timeout=self._options.timeout)
         return not (stats.ready or stats.delayed or stats.assigned or stats.dead or stats.waiting)
 
     def _replace(self, key: str, old: Any, new: Any) -> bool:
         """Returns False if a new user of the queue has written the entry since it was read."""
-        return self._map.compare_and_set(key, old, new, timeout=self._timeout)
+        return self._map.compare_and_set(key, old, new, timeout=self._options.timeout)
 
     def close(self) -> None:
         for queue in list(self._uses):
@@ -380,7 +379,9 @@ class Keeper(Topology):
 
     def _keep(self) -> None:
         keys = [key for key, _ in list(self._uses.values())]
-        if keys and len(self._map.get_many(keys, timeout=self._timeout)) < len(keys):  # The session was lost.
+        if keys and len(self._map.get_many(keys, timeout=self._options.timeout)) < len(
+            keys
+        ):  # The session was lost.
             self.renew_uses()
         self._sweep()
 

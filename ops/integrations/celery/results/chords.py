@@ -8,6 +8,9 @@ A chord has four entries in the map of results, whose keys begin with the chord'
 - ``.count``: how many distinct tasks have finished, in the low 32 bits. The high bits are random, and tell
   apart the runs of a chord that is sent again under the same id.
 
+The body gets the results from the tasks' own entries. But such an entry keeps its first success, which may
+belong to an earlier task with the same id. The chord then gets its own copy of the new result.
+
 A worker that finds the count complete locks the chord, sends the body, and only then marks the chord as done.
 So if it dies in between, the task's next run sends the body.
 """
@@ -18,6 +21,8 @@ import json
 import secrets
 import zlib
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 
 from celery.app.task import Context
@@ -49,6 +54,11 @@ def ids_in(shape: Shape) -> Iterator[str]:
     """Yields the ids of all tasks."""
     for one in shape:
         yield from [one] if isinstance(one, str) else ids_in(one)
+
+
+def copy_key(key: str, run: int, task_id: str) -> str:
+    """Returns the key of a result that only this run of a chord uses."""
+    return f"{key}.copy.{run}.{task_id}"
 
 
 class Chords:
@@ -83,9 +93,22 @@ class Chords:
 
         self._store(self._entries.compute, f"{key}.added", extended, ttl=self._ttl)
 
-    def count(self, key: str, task_id: str, finish: Callable[[Shape | None], object]) -> None:
-        """Counts a finished task once. After the last one, calls ``finish`` with the header, or with None if
-        the chord has expired."""
+    def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
+        """Lets ``store`` put a task's result under its :func:`copy_key`, unless the task is counted already.
+        Call :meth:`count` afterwards."""
+        # Only counting tells whether the task is new, and by then the copy must exist. The lock hides the
+        # copy of a repeated task from the body.
+        with self._locked(key):
+            run = (self._read(key, "count")[0] or 0) // RUN
+            own = copy_key(key, run, task_id)
+            if run and self._store(self._entries.get, own) is None:
+                store(own)
+                if not self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl).is_new:
+                    self._store(self._large.remove, own)
+
+    def count(self, key: str, task_id: str, finish: Callable[[int, Shape | None], object]) -> None:
+        """Counts a finished task once. After the last one, calls ``finish`` with the run and the header,
+        which is None if the chord has expired."""
         total = self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
         run, count = divmod(total.count, RUN)
         if count < self._sizes.get((key, run), 0):
@@ -99,11 +122,10 @@ class Chords:
                 self._sizes[key, run] = size
                 return
         if size not in (SENDING, DONE):
-            self._finish(key, finish)
+            self._finish(key, partial(finish, run))
 
     def _finish(self, key: str, finish: Callable[[Shape | None], object]) -> None:
-        grant = self._store(self._entries.lock(key).acquire)
-        try:
+        with self._locked(key):
             size, header, added = self._read(key, "size", "header", "added")
             if size in (SENDING, DONE) or header == DONE:
                 return
@@ -113,6 +135,12 @@ class Chords:
             self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
             if is_large(header):
                 self._store(self._large.discard_replaced, done)
+
+    @contextmanager
+    def _locked(self, key: str) -> Iterator[None]:
+        grant = self._store(self._entries.lock(key).acquire)
+        try:
+            yield
         finally:
             self._store(grant.release)
 
@@ -144,20 +172,20 @@ def guard_chord_task(request: Any, **_: Any) -> None:
     if not request.chord or not hasattr(request.task.backend, "count_if_succeeded"):
         return
     if request.delivery_info.get("redelivered") and request.app.conf.worker_deduplicate_successful_tasks:
-        _count(request)
+        _count(request, is_skipped=True)
     report = request.on_failure
 
     def on_failure(exc_info: Any, send_failed_event: bool = True, return_ok: bool = False) -> Any:
         if not return_ok:  # Otherwise the pool process lives, and has counted the task.
-            _count(request)
+            _count(request, is_skipped=False)
         return report(exc_info, send_failed_event, return_ok)
 
     request.on_failure = on_failure
 
 
-def _count(request: Any) -> None:
+def _count(request: Any, *, is_skipped: bool) -> None:
     context = Context(id=request.id, group=request.group, chord=request.chord)
     try:
-        request.task.backend.count_if_succeeded(context)
+        request.task.backend.count_if_succeeded(context, is_skipped=is_skipped)
     except (QuorateError, TimeoutError):  # They would end the worker's main loop.
         logger.exception("cannot count task %s, so chord %s may not finish", request.id, request.group)
