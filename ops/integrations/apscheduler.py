@@ -49,6 +49,8 @@ FINISHED_S: Final = 3600.0
 """For how long the map remembers the last run of a job that has finished."""
 CLAIM_WAIT_S: Final = 0.1
 """For how long a scheduler waits for its claims. A later answer wakes it again."""
+OUTAGE_S: Final = 1.0
+"""Runs that the cluster has delayed for longer come all at once, so they may wait for their executor, too."""
 RETRY: Final = timedelta(seconds=1)
 RELOAD: Final = timedelta(seconds=10)
 """Between attempts to load a due job that this program could not load."""
@@ -70,6 +72,15 @@ class _ClaimedJob(Job):
     def _get_run_times(self, now: datetime) -> list[datetime]:
         self.is_submitted = self.is_submitted or self.taken.acquire(blocking=False)
         return self.run_times if self.is_submitted else []
+
+    def excuse(self, waited_s: float) -> None:
+        """Keeps the time spent on the cluster from causing a misfire. Only this copy of the job changes."""
+        job: Any = self
+        if job.misfire_grace_time is not None:
+            job.misfire_grace_time += waited_s
+            late = datetime.now(UTC) - self.run_times[-1 if job.coalesce else 0]
+            if waited_s > OUTAGE_S and late.total_seconds() <= job.misfire_grace_time:
+                job.misfire_grace_time = None
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A process pool gets a plain job. Importing Quorate there could use up the misfire grace time."""
@@ -165,6 +176,8 @@ class JobStore(BaseJobStore):
         """When the last of them began and ended."""
         self._repeated: Final[dict[str, float]] = {}
         """The ``waits_since`` of claims that took no effect, and are made again."""
+        self._backlogs: Final[dict[str, datetime]] = {}
+        """For jobs whose runs of an outage wait for a running instance: when that wait began."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
 
     @property
@@ -309,8 +322,7 @@ class JobStore(BaseJobStore):
         due.sort(key=lambda claim: (_utc(claim.job.next_run_time), claim.job.id))
         ended = time.time()
         for claim in due:
-            if claim.job.misfire_grace_time is not None:  # Only this copy of the job gets more.
-                claim.job.misfire_grace_time += ended - claim.waits_since
+            claim.job.excuse(ended - claim.waits_since)
             claim.waits_since = ended
         return [claim.job for claim in due]
 
@@ -401,10 +413,11 @@ class JobStore(BaseJobStore):
         if client is not self._mirror.client:  # The jobs have gone with their cluster.
             self._mirror.close()
             self._mirror = Mirror(client, jobs, self._wake)
-            for table in (self._due_at, self._claims, self._repeated, self._unloadable):
+            for table in (self._due_at, self._claims, self._repeated, self._backlogs, self._unloadable):
                 table.clear()
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
             self._repeated.pop(job_id, None)
+            self._backlogs.pop(job_id, None)
             self._schedule(job_id)
         if len(self._heap) > 2 * len(self._due_at) + 100:
             self._heap = sorted((at, job_id) for job_id, at in self._due_at.items())
@@ -426,6 +439,8 @@ class JobStore(BaseJobStore):
         if isinstance(at := record.get("next"), datetime) and isinstance(job_id, str):
             if (failure := self._unloadable.get(job_id)) is not None and failure.record == record:
                 at = max(at, failure.retry_at)
+            if job_id in self._backlogs:
+                at = datetime.now(UTC) + RETRY
             self._due_at[job_id] = at
             heapq.heappush(self._heap, (at, job_id))
         else:
@@ -439,12 +454,15 @@ class JobStore(BaseJobStore):
 
     def _claim(self, job_id: str, now: datetime, began: float) -> _Claim | None:
         """Begins to claim the due runs of a job, in a round that ``began`` then. Returns None if this program
-        cannot run it."""
+        cannot run it now."""
         stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
+        now, running = self._backlogs.pop(job_id, now), 0
         try:
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
-                self._scheduler._lookup_executor(job.executor)
+                running = getattr(self._scheduler._lookup_executor(job.executor), "_instances", {}).get(
+                    job_id, 0
+                )
             job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
             after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
             after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)
@@ -452,9 +470,15 @@ class JobStore(BaseJobStore):
             self._leave(job_id, stored.value, error)
             self._schedule(job_id)
             return None
+        waits_since = waits_since or began - self._delay_of(job)
+        if began - waits_since > OUTAGE_S and not job.coalesce and running >= job.max_instances:
+            # The outage's first run has just begun. The scheduler would drop all others.
+            self._backlogs[job_id], self._repeated[job_id] = now, waits_since
+            self._schedule(job_id)
+            return None
         client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(after)
         call = client.submit(jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
-        return _Claim(job, stored, after, call, waits_since or began - self._delay_of(job))
+        return _Claim(job, stored, after, call, waits_since)
 
     def _delay_of(self, job: _ClaimedJob) -> float:
         """For how long a job was due while its entry was on its way, or slow calls held the loop up."""

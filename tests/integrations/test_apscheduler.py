@@ -19,6 +19,7 @@ import pytest
 import trio
 from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.executors.debug import DebugExecutor
+from apscheduler.executors.pool import ThreadPoolExecutor as Threads
 from apscheduler.jobstores.base import JobLookupError
 from apscheduler.schedulers.asyncio import AsyncIOScheduler
 from apscheduler.schedulers.background import BackgroundScheduler
@@ -255,6 +256,25 @@ def test_the_time_for_the_claims_of_other_jobs_is_no_misfire(shop, monkeypatch):
     wait_until(lambda: "b" in jobs._mirror._inbox._events)
     shop.catch_up(scheduler)
     assert sorted(shop.runs) == [("a", due), ("b", due)]
+
+
+@pytest.mark.long("faults")
+def test_all_runs_of_an_outage_happen_although_they_wait_for_one_another(shop, quorate_cluster):
+    scheduler = shop.scheduler(Stepped)
+    scheduler.add_executor(Threads(1), "one")
+    add = partial(scheduler.add_job, "time:sleep", args=[2], executor="one", misfire_grace_time=5)
+    shop.catch_up(scheduler)
+    times = [datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=step) for step in (2, 3, 4)]
+    add("interval", seconds=1, next_run_time=times[0], end_date=times[-1], id="often")
+    for name in "abc":
+        add("date", run_date=times[-1], id=name)
+    wait_until(lambda: "c" in store(scheduler)._mirror._inbox._events)
+    for node in quorate_cluster.nodes:
+        node.freeze()
+    shop.step(scheduler, lambda: datetime.now(UTC) > times[-1] + timedelta(seconds=2))
+    quorate_cluster.heal()
+    expected = [*((name, times[-1]) for name in "abc"), *(("often", at) for at in times)]
+    shop.step(scheduler, lambda: sorted(shop.runs) == expected)
 
 
 ENDINGS: Final[dict[str, Callable[[Any], object]]] = {
