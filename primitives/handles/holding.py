@@ -65,6 +65,14 @@ class Interrupted(Exception):
     failure of what the block did."""
 
 
+def has_failed(error: BaseException) -> bool:
+    """Whether the work of a block that ``error`` ends has failed, and was not merely stopped."""
+    if isinstance(error, SystemExit):  # As argparse raises it. By custom, 128 plus a signal means a stop.
+        code: object = getattr(error, "code", None)  # It may have any type, unlike in Python's stubs.
+        return code is not None and not (isinstance(code, int) and (code == 0 or 128 < code <= 192))
+    return isinstance(error, Exception) and not isinstance(error, Interrupted)
+
+
 class _BlockGuard:
     """Cancels a block when a lease is lost, except while a release is under way or done."""
 

@@ -369,7 +369,7 @@ class Held(_Managing):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
-        self._leave(kind)
+        self._leave(Exception if error is not None and holding.has_failed(error) else kind)
 
 
 def _check_callback(callback: object) -> None:

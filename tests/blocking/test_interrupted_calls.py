@@ -186,14 +186,25 @@ def test_an_interrupted_iteration_goes_on_with_the_item_that_it_did_not_give(
     assert jobs.stats().completed == 2
 
 
-@pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
-def test_a_worker_that_is_stopped_in_a_task_has_not_failed(
-    client: Client, error: type[BaseException]
-) -> None:
-    jobs = client.work_queue(f"stopped by {error.__name__}", attempts=1)
+@pytest.mark.parametrize(
+    "error", [SystemExit(2), SystemExit("bad input"), SystemExit(ValueError())], ids=repr
+)
+def test_a_task_that_exits_with_an_error_has_failed(client: Client, error: SystemExit) -> None:
+    jobs = client.work_queue(f"failed by {error!r}", attempts=1)
+    jobs.submit("x")
+    with pytest.raises(SystemExit), jobs.take(timeout=GUARD_S):
+        raise error
+    assert jobs.stats().dead == 1
+
+
+@pytest.mark.parametrize(
+    "error", [KeyboardInterrupt(), SystemExit(), SystemExit(0), SystemExit(143)], ids=repr
+)
+def test_a_worker_that_is_stopped_in_a_task_has_not_failed(client: Client, error: BaseException) -> None:
+    jobs = client.work_queue(f"stopped by {error!r}", attempts=1)
     jobs.submit("x")
     for _ in range(3):
-        with pytest.raises(error), jobs.take(timeout=GUARD_S) as task:
+        with pytest.raises(type(error)), jobs.take(timeout=GUARD_S) as task:
             assert task.attempt == 1
             raise error
     assert (jobs.stats().ready, jobs.stats().dead) == (1, 0)

@@ -22,7 +22,7 @@ from quorate.primitives.handles.handle import (
     ReadLevel,
     check_int64,
 )
-from quorate.primitives.handles.holding import Held, Interrupted
+from quorate.primitives.handles.holding import Held, has_failed
 from quorate.primitives.handles.items import Items
 from quorate.primitives.handles.many import Walk, encode_all, in_commands, several
 from quorate.primitives.handles.reference import Reference
@@ -260,7 +260,7 @@ class Task(Held, Generic[V]):
         raise SessionLost(f"the lease was lost before task {self.id} was completed: it may run again")
 
     async def _release_after_error(self, error: BaseException) -> None:
-        if isinstance(error, Exception) and not isinstance(error, Interrupted):
+        if has_failed(error):
             self._verdict = (Op.FAIL, [self._retry_ms])
         await super()._release_after_error(error)
 
